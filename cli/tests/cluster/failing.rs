@@ -3,6 +3,8 @@
 use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::thread::sleep;
+use std::time::Duration;
 
 #[test]
 fn a_service_that_was_killed_finds_its_groups_running_as_the_same_processes() {
@@ -142,10 +144,13 @@ fn a_machine_that_is_off_makes_no_living_one_offline_when_the_disk_is_silent() {
     });
     let _address = world.silence_disk();
     // Without c nobody can prolong the leases, and they are over in a moment.
-    let status = until("the leases to be over", || {
-        let status = seen(&world);
-        (status["role"] == "seeking").then_some(status)
+    until("the leases to be over", || {
+        let seeks = |node| world.run(node, &["status"]).document["role"] == "seeking";
+        (seeks("a") && seeks("b")).then_some(())
     });
+    // By then each has heard from the other that it has none.
+    sleep(Duration::from_secs(1));
+    let status = seen(&world);
     let state = |node: usize| status["nodes"][node]["state"].as_str();
     assert_eq!(state(1), Some("online"), "{status:#}");
     assert_eq!(state(2), Some("offline"), "{status:#}");
