@@ -2,9 +2,9 @@
 
 use crate::exit::{Exit, Failure};
 use clap::Parser;
-use quorum::keeper::monitor::{self, Monitor, Settings, end_everything};
 use quorum::keeper::{self, AtTheEnd, Charge, keep};
 use quorum::kinds::worker;
+use quorum::monitor::{self, Monitor, Settings, end_everything};
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::RawFd;

@@ -11,6 +11,7 @@
 //! | [`lun`] | a log's storage on the disk itself, for its owner only |
 //! | [`log`] | the log of a quorum disk: claimed by its owner, parked at a hand-over |
 //! | `kinds` | the types of resources that a cluster knows; with the feature `cluster` |
+//! | `monitor` | keeps many resources, each until its deadline; with the feature `cluster` |
 //! | `service` | the cluster service around its decisions; with the feature `cluster` |
 //!
 //! With the default features this is arbitration alone: threads and bounded queues, no TLS, no HTTP, no
@@ -24,5 +25,7 @@ pub mod keeper;
 pub mod kinds;
 pub mod log;
 pub mod lun;
+#[cfg(feature = "cluster")]
+pub mod monitor;
 #[cfg(feature = "cluster")]
 pub mod service;

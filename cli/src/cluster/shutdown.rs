@@ -7,7 +7,7 @@ use super::change::Change;
 use super::host::Host;
 use crate::Context;
 use crate::exit::{Exit, Failure};
-use quorum::keeper::monitor::{Client, ClientError, State, end_everything, siblings};
+use quorum::monitor::{Client, ClientError, State, end_everything, siblings};
 use quorum::service::node::{Group, Status};
 use quorum::service::requests::{LeaveNode, MoveGroup};
 use sd_notify::NotifyState;

@@ -2,7 +2,7 @@
 //!
 //! Where they are there, `qctl.service` brings them, and nothing happens here. Else they are written to `/run`, which a boot empties.
 
-use quorum::keeper::monitor::has_home;
+use quorum::monitor::has_home;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};

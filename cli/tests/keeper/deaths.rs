@@ -2,7 +2,7 @@
 
 use crate::world::{BOTH_WAYS, World, far, parent, state, until, until_dead};
 use nix::sys::signal::{Signal, kill};
-use quorum::keeper::monitor::{News, State};
+use quorum::monitor::{News, State};
 
 #[test]
 fn when_the_monitor_is_killed_nothing_that_it_kept_runs_on_and_the_next_one_starts_it_anew() {

@@ -1,7 +1,7 @@
 //! Starting, freezing, thawing and stopping.
 
 use crate::world::{BOTH_WAYS, Service, World, far, soon, until_dead};
-use quorum::keeper::monitor::{ClientError, Refusal, State};
+use quorum::monitor::{ClientError, Refusal, State};
 use std::time::Duration;
 
 #[test]

@@ -5,7 +5,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum::arbiter::now;
 use quorum::keeper::Cgroup;
-use quorum::keeper::monitor::{Client, ClientError, News, Refusal, Start, State, Status};
+use quorum::monitor::{Client, ClientError, News, Refusal, Start, State, Status};
 use quorum_core::Instant;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -59,7 +59,7 @@ impl World {
     /// As when the package is removed.
     pub(crate) fn end_everything(&self) {
         let mut end = Command::new(env!("CARGO_BIN_EXE_qctl"));
-        end.arg(quorum::keeper::monitor::ROLE).arg("--end");
+        end.arg(quorum::monitor::ROLE).arg("--end");
         let ended = end.arg("--socket").arg(self.socket()).status();
         assert!(ended.unwrap().success());
     }
@@ -135,7 +135,7 @@ fn monitor(socket: &Path, options: &[&str]) -> Child {
 
 fn listening(mut monitor: Command, socket: &Path, options: &[&str]) -> Child {
     monitor
-        .arg(quorum::keeper::monitor::ROLE)
+        .arg(quorum::monitor::ROLE)
         .arg("--socket")
         .arg(socket)
         .args(options)

@@ -77,7 +77,7 @@ impl Alarm {
 #[cfg(test)]
 mod tests {
     use super::Alarm;
-    use crate::arbiter::now;
+    use crate::host::now;
     use std::time::Duration;
 
     #[test]

@@ -207,8 +207,8 @@ impl Work {
 mod tests {
     use super::{Minder, NotArmed, Order};
     use crate::arbiter::notice::{Happening, Notices};
-    use crate::arbiter::now;
     use crate::host::WatchdogOptions;
+    use crate::host::now;
     use std::sync::mpsc::sync_channel;
     use std::time::Duration;
 

@@ -359,7 +359,7 @@ impl Ownership {
 #[cfg(test)]
 mod tests {
     use super::{Extension, Fenced, Ownership, Stage};
-    use crate::arbiter::now;
+    use crate::host::now;
     use quorum_core::Instant;
     use scsi::reservation::Key;
     use std::sync::mpsc::{Receiver, TryRecvError, channel};

@@ -339,7 +339,7 @@ mod tests {
             let given_up_at = self.path.given_up_at().unwrap();
             loop {
                 self.alarm.wait(Some(given_up_at));
-                let answers = self.path.give_up(crate::arbiter::now(), &self.notices);
+                let answers = self.path.give_up(crate::host::now(), &self.notices);
                 if !answers.is_empty() {
                     return answers;
                 }

@@ -111,8 +111,8 @@ mod tests {
     use super::{Tenure, start};
     use crate::arbiter::alarm::Alarm;
     use crate::arbiter::notice::{Happening, Notices};
-    use crate::arbiter::now;
     use crate::arbiter::ownership::Ownership;
+    use crate::host::now;
     use std::sync::Arc;
     use std::time::Duration;
 

@@ -65,7 +65,7 @@ impl Cgroup {
     }
 
     /// The file to which a process writes `0` to move itself here.
-    pub(super) fn entrance(&self) -> io::Result<File> {
+    pub(crate) fn entrance(&self) -> io::Result<File> {
         OpenOptions::new()
             .write(true)
             .open(self.file("cgroup.procs"))
@@ -86,12 +86,12 @@ impl Cgroup {
     }
 
     /// KILL to all, also to what is being forked. (Since Linux 5.14.)
-    pub(super) fn kill(&self) -> io::Result<()> {
+    pub(crate) fn kill(&self) -> io::Result<()> {
         self.write("cgroup.kill", "1")
     }
 
     /// Does the kernel say that every process is frozen? One that hangs in the kernel keeps it from saying so.
-    pub(super) fn is_frozen(&self) -> bool {
+    pub(crate) fn is_frozen(&self) -> bool {
         let events = read_to_string(self.file("cgroup.events")).unwrap_or_default();
         events.lines().any(|line| line == "frozen 1")
     }
@@ -110,7 +110,7 @@ impl Cgroup {
     }
 
     /// The processes in it and in all groups below.
-    pub(super) fn processes(&self) -> Vec<Pid> {
+    pub(crate) fn processes(&self) -> Vec<Pid> {
         let mut found = self.own_processes();
         for below in self.below() {
             found.extend(below.processes());

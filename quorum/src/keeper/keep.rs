@@ -26,7 +26,7 @@ use super::leash::{
 };
 use super::message::{Order, Report, UNPROVED};
 use super::terminal::Terminal;
-use crate::arbiter::now;
+use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

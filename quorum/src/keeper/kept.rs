@@ -92,7 +92,7 @@ impl Job {
 
     /// Its time is prolonged in this memory, too.
     #[cfg(feature = "cluster")]
-    pub(super) fn heeding(mut self, deadline: OwnedFd) -> Self {
+    pub(crate) fn heeding(mut self, deadline: OwnedFd) -> Self {
         self.deadline = Some(deadline);
         self
     }

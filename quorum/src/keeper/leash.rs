@@ -79,7 +79,7 @@ static FILES_BEFORE: OnceLock<(rlim_t, rlim_t)> = OnceLock::new();
 /// From now on this process may have as many files open as the system allows it. What it starts has the limit from before: programs that
 /// wait with `select` break where the numbers of files are large.
 #[cfg(feature = "cluster")]
-pub(super) fn open_many_files() {
+pub(crate) fn open_many_files() {
     // Whoever cannot has room for a few hundred commands.
     if let Ok((soft, hard)) = nix::sys::resource::getrlimit(Resource::RLIMIT_NOFILE)
         && setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok()
@@ -89,7 +89,7 @@ pub(super) fn open_many_files() {
 }
 
 /// This child has the limit from before [`open_many_files`].
-pub(super) fn open_few_files(child: &mut Command) {
+pub(crate) fn open_few_files(child: &mut Command) {
     if let Some((soft, hard)) = FILES_BEFORE.get().copied() {
         let limit = move || Ok(setrlimit(Resource::RLIMIT_NOFILE, soft, hard)?);
         // SAFETY: between fork and exec it makes one system call and neither allocates nor locks.
@@ -106,7 +106,7 @@ pub fn unblock_signals(child: &mut Command) {
 
 /// This child, and all that it starts, has these descriptors open under the numbers that they have here. No other child
 /// gets them, whoever starts one at this moment.
-pub(super) fn hand_down(child: &mut Command, descriptors: Vec<OwnedFd>) {
+pub(crate) fn hand_down(child: &mut Command, descriptors: Vec<OwnedFd>) {
     let keep_open = move || {
         for descriptor in &descriptors {
             fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::empty()))?;
@@ -118,7 +118,7 @@ pub(super) fn hand_down(child: &mut Command, descriptors: Vec<OwnedFd>) {
 }
 
 /// The descriptor that a parent has handed down under this number.
-pub(super) fn inherited(number: RawFd) -> nix::Result<OwnedFd> {
+pub(crate) fn inherited(number: RawFd) -> nix::Result<OwnedFd> {
     // SAFETY: the parent opened this descriptor for us, left it open across exec, and nobody else here has it.
     let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
     fcntl(&descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
@@ -126,7 +126,7 @@ pub(super) fn inherited(number: RawFd) -> nix::Result<OwnedFd> {
 }
 
 /// This child is in a control group from its first instruction on: `entrance` is the group's `cgroup.procs`.
-pub(super) fn begin_in(child: &mut Command, entrance: File) {
+pub(crate) fn begin_in(child: &mut Command, entrance: File) {
     let enter = move || Ok(write(&entrance, b"0").map(drop)?);
     // SAFETY: between fork and exec it makes one system call and neither allocates nor locks.
     unsafe { child.pre_exec(enter) };
@@ -137,7 +137,7 @@ pub(super) fn begin_in(child: &mut Command, entrance: File) {
 ///
 /// Only for a process with one thread: until the child becomes the other program it is a copy of this one, which may need
 /// what another thread holds.
-pub(super) fn be_born_in(child: &mut Command, group: &File) -> io::Result<Option<Pid>> {
+pub(crate) fn be_born_in(child: &mut Command, group: &File) -> io::Result<Option<Pid>> {
     /// Since Linux 5.7.
     const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
     /// `struct clone_args`, in 64-bit words: the flags, the signal of the end, the group.

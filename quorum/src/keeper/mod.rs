@@ -24,18 +24,20 @@
 //! children with [`Own::start`].
 
 mod cgroup;
-mod deadline;
-mod family;
+pub(crate) mod deadline;
+pub(crate) mod family;
 mod keep;
 mod kept;
-mod leash;
+pub(crate) mod leash;
 mod message;
-#[cfg(feature = "cluster")]
-pub mod monitor;
 mod own;
 mod processes;
 mod terminal;
 
+// The path under which it was released.
+#[cfg(feature = "cluster")]
+#[doc(hidden)]
+pub use crate::monitor;
 pub use cgroup::Cgroup;
 pub(crate) use cgroup::unescaped;
 #[cfg(feature = "cluster")]

@@ -9,7 +9,7 @@ use super::frames::Mac;
 use super::host::Interface;
 use super::neighbours::{Wire, is_one_of};
 use super::{Changes, Network, netlink};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::kinds::note::{Note, Stage};
 use crate::kinds::{Outcome, Ring, Trouble};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

@@ -2,8 +2,8 @@
 
 use super::super::Trouble;
 use super::driver::{self, Driver};
-use crate::arbiter::now;
 use crate::block::content::{self, WINDOW_BYTES};
+use crate::host::now;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};

@@ -37,7 +37,7 @@ pub use adopt::{adopt, exists, is_enabled, keep_off, release};
 use super::handed_on::HandedOn;
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::keeper::Cgroup;
 use adopt::{no_drop_in, take};
 use drop_in::DropIn;

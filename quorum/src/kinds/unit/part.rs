@@ -8,7 +8,7 @@ use super::super::{Outcome, Trouble};
 use super::drop_in::DropIn;
 use super::name;
 use super::still::{Still, Tree};
-use crate::arbiter::now;
+use crate::host::now;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use std::collections::BTreeSet;

@@ -14,7 +14,7 @@
 //! the node that has the group now. So it may make no group for them meanwhile, and fails to start them. What it has asked to end is
 //! killed as it stands: systemd itself would wait until the time to stop is over.
 
-use crate::arbiter::now;
+use crate::host::now;
 use crate::keeper::{Cgroup, Family};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -4,7 +4,7 @@ use super::address;
 use super::reply::{Answer, Answered, LINES_MAX, LineWriter, Make, Reply};
 use super::typed::not_understood;
 use super::{Failed, Outcome, Problem, REQUEST_BYTES_MAX, WITHIN, WITHIN_HEADER, WITHIN_MAX};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::{files, runtime};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};

@@ -11,7 +11,7 @@
 
 use super::host::{self, Ending};
 use super::{Fingerprint, tls};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::identity::{Identity, SERVER_NAME};
 use crate::service::invite::{Invitations, Secret, Token};
 use std::io;

@@ -4,7 +4,7 @@
 //! no stored sessions, and no early data.
 
 use super::roster::Roster;
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::identity::{Fingerprint, Identity};
 use crate::service::invite::Invitations;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};

@@ -9,7 +9,7 @@
 //!
 //! A program that hangs is ended, and holds up nothing but later alerts.
 
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::events::{Event, Reader};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;

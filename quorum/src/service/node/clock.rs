@@ -1,6 +1,6 @@
 //! The time, as a node is told it.
 
-use crate::arbiter::now;
+use crate::host::now;
 use quorum_core::node::Now;
 use quorum_core::placement::Clock;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -12,7 +12,7 @@ mod packed;
 
 use super::people::{Waiting, Whom};
 use super::{Letter, Service, clock, telling};
-use crate::arbiter::now;
+use crate::host::now;
 use packed::{lay_down, pack, remember};
 use quorum_core::change::Verb;
 use quorum_core::database::Value;

@@ -4,7 +4,7 @@
 //!   a request ──► a message with a ticket to every member ──► each looks on a thread of its own ──► answers ──► the reply
 //! ```
 
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::admin::Ask;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;

@@ -3,7 +3,7 @@
 use super::looks::no_such;
 use super::people::{Waiting, Whom};
 use super::{Service, clock};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::admin::{Ask, Problem};
 use crate::service::comms::Guest;
 use crate::service::requests::{Invitation, Invite};

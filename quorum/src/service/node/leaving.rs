@@ -3,7 +3,7 @@
 //! Nothing is deleted. What it knew is renamed, and the serials of its keys stay in force.
 
 use super::{Places, Seat, Service, clock};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::admin::{Ask, Problem};
 use crate::service::identity::Identity;
 use crate::service::requests::{Forgotten, ReturnToCluster, Returned};

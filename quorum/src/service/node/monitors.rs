@@ -9,8 +9,8 @@ mod links;
 mod news;
 mod units;
 
-use crate::arbiter::now;
-use crate::keeper::monitor::{
+use crate::host::now;
+use crate::monitor::{
     Client, ClientError, News as Told, Program, Refusal, Start, State as Kept, Status,
 };
 use links::{Brought, COMMON, Letter as LinkLetter, Links, Reached};

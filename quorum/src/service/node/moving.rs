@@ -9,7 +9,7 @@
 
 use super::people::{Waiting, Whom};
 use super::{Seat, Service, clock, telling};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{Reseat, SetNode, Taken};
 use quorum_core::change::{Verb, code};

@@ -3,7 +3,7 @@
 use super::lives::Voice;
 use super::seat::Seat;
 use super::{Service, clock, telling};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::comms::{BeatEvent, NotSent, Peer, Peers, RecordEvent, records_of};
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Position;

@@ -6,7 +6,7 @@ use super::changes::{Goal, change};
 use super::documents::Changed;
 use super::joining::Early;
 use super::{Service, late};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::admin::{Ask, Envelope, Outcome, Problem, Reply, Verb as Method};
 use crate::service::comms::Guest;
 use crate::service::requests::{ForgetCluster, GoAlone, Invite, Reseat, ReturnToCluster, Terms};

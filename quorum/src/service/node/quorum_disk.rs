@@ -1,7 +1,7 @@
 //! What the quorum disk and its log say, and what they are told.
 
 use super::{Service, clock, telling};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::disk::{Ended, Told};
 use quorum_core::arbitration::{Event, KeyParts, Mode};
 use quorum_core::membership::DiskNews;

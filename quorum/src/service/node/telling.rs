@@ -1,7 +1,7 @@
 //! What the journal tells of a node's events, for people.
 
 use super::Service;
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::events::{Happening, time_text};
 use crate::service::store::StoreNotice;
 use quorum_core::arbitration::Event as DiskEvent;

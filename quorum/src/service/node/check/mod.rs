@@ -11,7 +11,7 @@ pub(super) use look::Look;
 
 use super::inquiries::Inquiries;
 use super::{Letter, Service, clock};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::admin::Ask;
 use findings::{Answer, Compared};
 use look::Task;

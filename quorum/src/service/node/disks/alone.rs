@@ -7,7 +7,7 @@
 //! back counts leases from then on, and so what ran here is over before anything starts there. What nobody can know here is whether
 //! another machine sees a disk that this one does not: for that stands the operator's word.
 
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::admin::{Ask, Problem};
 use crate::service::disk;
 use crate::service::node::{Letter, Service, clock, telling};

@@ -18,7 +18,8 @@ pub(super) use sight::Sights;
 
 use super::people::{Waiting, Whom};
 use super::{Letter, Service, clock, telling};
-use crate::arbiter::{Ownership, now};
+use crate::arbiter::Ownership;
+use crate::host::now;
 use crate::service::disk::{self, Brought, Claim, Contender, Told};
 use alone::Silence;
 use next::Next;

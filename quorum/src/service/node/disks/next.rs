@@ -1,7 +1,8 @@
 //! The disk that the cluster is about to go to, beside the present one.
 
 use super::Disks;
-use crate::arbiter::{Ownership, now};
+use crate::arbiter::Ownership;
+use crate::host::now;
 use crate::service::disk::{Contender, Ended, Told};
 use crate::service::node::{Service, clock, telling};
 use quorum_core::membership::DiskNews;

@@ -1,6 +1,6 @@
 //! What a node hears late of its disk. The tests take the place of the service's thread, which a busy host lets wait.
 
-use crate::arbiter::now;
+use crate::host::now;
 use crate::service::disk::{self, Told};
 use crate::service::identity::Identity;
 use crate::service::node::{Letter, Places, Seat, Service, clock};

@@ -1,7 +1,7 @@
 //! The thread that looks: one resource after the other, so that nothing urgent waits for a slow one.
 
 use super::{ADDRESS, FILESYSTEM, Files, Look, Part, disk, parts};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::kinds::{Outcome, Trouble, open};
 use quorum_core::Instant;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,7 @@
 //!
 //! A monitor is started, or looked for, on a thread of its own: whoever waits for one keeps no other from hearing of its lease.
 
-use crate::keeper::monitor::{Client, News, siblings};
+use crate::monitor::{Client, News, siblings};
 use quorum_core::Instant;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -7,9 +7,9 @@
 
 use super::units::text_of;
 use super::{Asked, Desk, HANGS, Heard, Kind};
-use crate::arbiter::now;
-use crate::keeper::monitor::{State as Kept, Status};
+use crate::host::now;
 use crate::kinds::CANNOT_RUN_HERE;
+use crate::monitor::{State as Kept, Status};
 use quorum_core::ids::Position;
 use quorum_core::resource::News;
 use std::path::Path;

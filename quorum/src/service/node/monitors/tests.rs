@@ -2,7 +2,7 @@
 
 use super::units::{name_of, text_of, unknown_spec};
 use super::{Heard, Monitors, Surroundings};
-use crate::arbiter::now;
+use crate::host::now;
 use quorum_core::ids::{Epoch, Position};
 use quorum_core::resource::{Found, News, Order, Unit};
 use serde_json::{Value, json};

@@ -4,9 +4,9 @@
 //! which assignment it is: so a service that was started again knows what runs.
 
 use super::Surroundings;
-use crate::keeper::monitor::Start;
 use crate::kinds::worker::{CHARGE, Charge, ROLE};
 use crate::kinds::{COMMAND, Place, Trouble, about, argv, notifies};
+use crate::monitor::Start;
 use quorum_core::Instant;
 use quorum_core::resource::{Checks, Restart, Spec, Unit};
 use std::collections::BTreeMap;

@@ -112,7 +112,7 @@ impl Client {
         socket: &Path,
         tell: impl FnMut(News) + Send + 'static,
     ) -> Result<Self, ClientError> {
-        let began = crate::arbiter::now();
+        let began = crate::host::now();
         let mut launched = false;
         let stream = loop {
             match UnixStream::connect(socket) {
@@ -121,7 +121,7 @@ impl Client {
                     start_monitor(program, socket).map_err(ClientError::Unreachable)?;
                     launched = true;
                 }
-                Err(error) if crate::arbiter::now() >= began + LAUNCH_MAX => {
+                Err(error) if crate::host::now() >= began + LAUNCH_MAX => {
                     return Err(ClientError::Unreachable(error));
                 }
                 Err(_) => std::thread::sleep(CONNECT_AGAIN),

@@ -6,7 +6,7 @@ use super::connection::Connection;
 use super::entry::{Entry, refused};
 use super::places::Places;
 use super::protocol::{Message, Order, Refusal, Request, Start, Status, VERSION, instant};
-use crate::arbiter::now;
+use crate::host::now;
 use crate::host::panics::end_with_any_thread;
 use crate::host::realtime::make_thread_preferred;
 use crate::keeper::deadline::Deadline;
