@@ -21,7 +21,8 @@
 //!
 //! A log need not have the whole unit: [`Lun::part`] is a range of it, a partition say, whose first byte is the log's.
 
-use crate::arbiter::{Fenced, Ownership, now};
+use crate::arbiter::{Fenced, Ownership};
+use crate::host::now;
 use qlog::Storage;
 use scsi::device::{Companion, Completion, Data, Device, DeviceError};
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity16};

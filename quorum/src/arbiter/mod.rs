@@ -55,16 +55,16 @@ mod stall;
 #[cfg(test)]
 mod test_dir;
 mod uevents;
+mod urgent;
 
-pub use crate::host::{
-    WatchdogError, WatchdogOptions, make_thread_urgent, now, runtime_dir, state_dir,
-};
+pub use crate::host::{WatchdogError, WatchdogOptions, now, runtime_dir, state_dir};
 pub use librarian::QuorumLog;
 pub use lock::LockError;
 pub use notice::{Happening, Notice, Notices};
 pub use ownership::{Fenced, Ownership, Stage};
 pub use serials::SerialNotice;
 pub use stall::Stall;
+pub use urgent::make_thread_urgent;
 
 use crate::host::realtime::STACK_BYTES;
 use crate::host::{realtime, watchdog};
@@ -215,7 +215,7 @@ impl Arbiter {
             .watchdog
             .map(|options| Minder::start(options, times, notices.clone()))
             .transpose()?;
-        let memory = realtime::lock_memory();
+        let memory = realtime::lock_memory().map_err(urgent::notice_of);
         memory.unwrap_or_else(|refused| notices.tell(refused));
 
         let (done_in, done) = channel();

@@ -1,6 +1,6 @@
 //! What is mounted where, by the kernel's tables alone: a file system that hangs is not touched.
 
-use crate::keeper::unescaped;
+use crate::host::mountinfo::unescaped;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;

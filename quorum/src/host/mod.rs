@@ -8,10 +8,15 @@
 //! | `panics` | the end of a process whose thread panics |
 //! | `netlink` | what the kernel tells everybody who listens |
 //! | [`places`] | where files are kept |
+//! | `node_files` | the folders of a cluster node, and the name of its quorum disk |
+//! | `mountinfo` | how the kernel spells mount points |
 //! | [`watchdog`] | what resets the machine when nobody else can |
 
 pub(crate) mod clock;
+pub(crate) mod mountinfo;
 pub(crate) mod netlink;
+#[cfg(feature = "cluster")]
+pub(crate) mod node_files;
 #[cfg(feature = "cluster")]
 pub(crate) mod panics;
 pub(crate) mod places;
@@ -19,7 +24,9 @@ pub(crate) mod random;
 pub(crate) mod realtime;
 pub(crate) mod watchdog;
 
+// The path under which it was released.
+#[doc(hidden)]
+pub use crate::arbiter::make_thread_urgent;
 pub use clock::now;
 pub use places::{runtime_dir, state_dir};
-pub use realtime::make_thread_urgent;
 pub use watchdog::{WatchdogError, WatchdogOptions};

@@ -16,7 +16,6 @@
 //! preferred (`make_thread_preferred`), and one to which a network or the kernel gives work without end rests now and then
 //! (`rest_if_long_at_work`).
 
-use crate::arbiter::Happening;
 use nix::errno::Errno;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
@@ -40,9 +39,17 @@ const PREFAULT_BYTES: usize = 64 * 1024;
 /// The bit of CAP_IPC_LOCK in a capability set.
 const CAP_IPC_LOCK: u32 = 14;
 
+/// The host refused something that needs a privilege.
+#[derive(Debug)]
+pub(crate) struct Unprivileged {
+    pub(crate) what: &'static str,
+    /// The reason, and which privilege is needed.
+    pub(crate) why: String,
+}
+
 /// Locks what the process has mapped and will map, as it is touched. Once a process.
-pub(crate) fn lock_memory() -> Result<(), Happening> {
-    let refused = |why: String| Happening::Unprivileged {
+pub(crate) fn lock_memory() -> Result<(), Unprivileged> {
+    let refused = |why: String| Unprivileged {
         what: "locked memory",
         why,
     };
@@ -84,14 +91,14 @@ pub(crate) fn has_capability(bit: u32) -> bool {
 /// milliseconds without a sleep.
 ///
 /// # Errors
-/// What was refused ([`Happening::Unprivileged`]), and what it takes.
-pub fn make_thread_urgent() -> Result<(), Happening> {
+/// What was refused, and what it takes.
+pub(crate) fn make_thread_urgent() -> Result<(), Unprivileged> {
     prefault_stack();
     let Err(errno) = set_policy(libc::SCHED_FIFO, PRIORITY) else {
         return Ok(());
     };
     let nice = make_thread_preferred();
-    Err(Happening::Unprivileged {
+    Err(Unprivileged {
         what: "real-time priority",
         why: match nice {
             Ok(()) => {
@@ -172,15 +179,15 @@ fn set_nice() -> nix::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::{
-        STINT, has_capability, make_thread_preferred, make_thread_urgent, rest_if_long_at_work,
+        STINT, Unprivileged, has_capability, make_thread_preferred, make_thread_urgent,
+        rest_if_long_at_work,
     };
-    use crate::arbiter::Happening;
     use std::process::Command;
 
     #[test]
     fn an_urgent_thread_is_urgent_or_the_refusal_names_what_it_takes() {
         let refused = std::thread::spawn(make_thread_urgent).join().unwrap();
-        if let Err(Happening::Unprivileged { why, .. }) = refused {
+        if let Err(Unprivileged { why, .. }) = refused {
             assert!(why.contains("CAP_SYS_NICE"), "{why}");
         }
     }

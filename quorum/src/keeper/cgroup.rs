@@ -3,6 +3,7 @@
 //! It is looked for where the kernel says that cgroup2 is mounted: on a host with both versions that is not
 //! /sys/fs/cgroup. The freezer of the first version is of no use here: a process that it froze does not die by KILL.
 
+use crate::host::mountinfo::unescaped;
 use nix::unistd::Pid;
 use std::ffi::OsString;
 use std::fs::{
@@ -154,29 +155,6 @@ fn mount_point(line: &str) -> Option<PathBuf> {
     let (root, point) = (fields.next()?, fields.next()?);
     let is_whole = file_system.starts_with("cgroup2 ") && root == "/";
     is_whole.then(|| PathBuf::from(OsString::from_vec(unescaped(point))))
-}
-
-/// The kernel writes a space, a tab, a line end and a backslash as `\` and three octal digits.
-pub(crate) fn unescaped(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let digits = after
-            .get(..3)
-            .and_then(|digits| std::str::from_utf8(digits).ok());
-        let code = digits.and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        match (first, code) {
-            (b'\\', Some(code)) => {
-                bytes.push(code);
-                rest = &after[3..];
-            }
-            (byte, _) => {
-                bytes.push(*byte);
-                rest = after;
-            }
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]

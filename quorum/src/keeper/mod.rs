@@ -39,7 +39,6 @@ mod terminal;
 #[doc(hidden)]
 pub use crate::monitor;
 pub use cgroup::Cgroup;
-pub(crate) use cgroup::unescaped;
 #[cfg(feature = "cluster")]
 pub(crate) use family::Family;
 pub use family::Freezing;

@@ -14,6 +14,7 @@ mod beats;
 mod events;
 mod identity;
 mod join;
+mod layers;
 mod records;
 mod store;
 

@@ -1,7 +1,7 @@
 //! The copy of the database on a node's disk.
 
 use super::{Folder, Seen};
-use quorum::service::store::{Keeper, Store, StoreNotice};
+use quorum::service::store::{Store, StoreNotice, StoreWriter};
 use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::update::Record;
@@ -154,7 +154,7 @@ fn a_full_file_system_is_told_once_and_loses_nothing() {
     let seen = Seen::new();
     let notices = seen.clone();
     let on_notice = move |notice| notices.tell(notice);
-    let mut keeper = Keeper::start(store, same, on_notice).unwrap();
+    let mut keeper = StoreWriter::start(store, same, on_notice).unwrap();
     let record = next(&database, CLUSTER, "two");
     database.follow(record.transaction()).unwrap();
     keeper.follow(&record, &database);
@@ -175,7 +175,8 @@ fn a_full_file_system_is_told_once_and_loses_nothing() {
 fn a_keeper_has_written_everything_when_it_ends() {
     let folder = Folder::new();
     let (store, mut database, _) = open(&folder);
-    let mut keeper = Keeper::start(store, database.clone(), |notice| panic!("{notice:?}")).unwrap();
+    let mut keeper =
+        StoreWriter::start(store, database.clone(), |notice| panic!("{notice:?}")).unwrap();
     for number in 0..5000 {
         let record = next(&database, CLUSTER, &number.to_string());
         database.follow(record.transaction()).unwrap();

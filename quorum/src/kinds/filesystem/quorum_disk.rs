@@ -4,7 +4,7 @@
 use super::super::{Outcome, Trouble};
 use super::opened::{Opened, is_same_port};
 use crate::block::partitions;
-use crate::service::node::{Places, Seat};
+use crate::host::node_files::Places;
 use scsi::disk::Path as Nexus;
 use scsi::reservation::{NexusId, PersistentState};
 use std::path::{Path, PathBuf};
@@ -19,9 +19,9 @@ pub(super) struct QuorumDisk {
 impl QuorumDisk {
     /// Each command may take so long.
     pub(super) fn find(bound: Duration) -> Result<Self, Trouble> {
-        let seat = Seat::read(&Places::of_host().state)
+        let name = Places::of_host()
+            .quorum_disk()
             .map_err(|error| Trouble(format!("which is the quorum disk? {error}")))?;
-        let name = seat.map(|seat| seat.disk);
         let name = name.ok_or_else(|| Trouble("this machine belongs to no cluster".to_owned()))?;
         if !name.starts_with("/dev/") {
             return Err(Trouble(format!(

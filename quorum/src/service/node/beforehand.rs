@@ -98,7 +98,7 @@ impl Service {
             wanted.only.is_empty() || wanted.only.contains(&self.name_of(*node))
         };
         let asked: BTreeSet<NodeNumber> = members.filter(may_run).collect();
-        let ticket = self.questions.begin(ask, ANSWER_MAX, asked.clone());
+        let ticket = self.callers.questions.begin(ask, ANSWER_MAX, asked.clone());
         let others = asked.iter().copied().filter(|node| *node != self.me);
         let others: Vec<NodeNumber> = others.collect();
         let (units, prospects) = (wanted.units, wanted.prospects);
@@ -154,7 +154,7 @@ impl Service {
     /// This node has looked.
     pub(super) fn has_looked(&mut self, for_whom: NodeNumber, ticket: u64, had: Had) {
         if for_whom == self.me {
-            return self.questions.came(for_whom, ticket, had);
+            return self.callers.questions.came(for_whom, ticket, had);
         }
         let message = Message::Has {
             ticket,
@@ -169,13 +169,13 @@ impl Service {
         if let Ok(units) = serde_json::from_slice(units) {
             let prospects = serde_json::from_slice(prospects).unwrap_or_default();
             let had = Had { units, prospects };
-            self.questions.came(from, ticket, had);
+            self.callers.questions.came(from, ticket, had);
         }
     }
 
     /// Makes the changes for which every node has answered, or no time is left.
     pub(super) fn go_on_with_changes(&mut self) {
-        for over in self.questions.over() {
+        for over in self.callers.questions.over() {
             let ask = over.ask;
             let (verb, goal) = match change(&ask) {
                 Ok(change) => change,

@@ -144,7 +144,7 @@ impl Service {
             online.filter_map(|(name, _)| self.files_of(group, name))
         });
         let online = online.collect();
-        self.follower.know(online);
+        self.resources.follower.know(online);
     }
 
     pub(super) fn files_seen(&mut self, seen: Noticed) {
@@ -197,18 +197,18 @@ impl Service {
     pub(super) fn order_monitor(&mut self, order: Order) {
         if let Order::Start(unit, _) | Order::Stop(unit, _) = &order {
             let name = (unit.group.clone(), unit.resource.clone());
-            self.asked.insert(name, now());
+            self.resources.pending_since.insert(name, now());
         }
         let files = if let Order::Start(unit, _) = &order {
-            self.monitors.know_silent(self.silent());
+            self.resources.monitors.know_silent(self.silent());
             self.files_of(&unit.group, &unit.resource)
         } else {
             None
         };
         let Some((files, kept)) = files.and_then(|files| Some((files.clone(), files.kept?))) else {
-            return self.monitors.order(order);
+            return self.resources.monitors.order(order);
         };
-        let (letters, note) = (self.letters.clone(), self.follower.note(&files));
+        let (letters, note) = (self.letters.clone(), self.resources.follower.note(&files));
         thread::spawn(move || {
             let laid = lay_down(&files.paths, &kept, &note);
             let _ended = letters.send(Letter::Laid(Box::new(order), laid));
@@ -229,7 +229,7 @@ impl Service {
                     let told = telling::files(&unit.group, &unit.resource, &conflict);
                     self.journal.tell(told);
                 }
-                self.monitors.order(order);
+                self.resources.monitors.order(order);
             }
             Err(why) => self.node.news(clock(), News::Failed(unit.clone(), why)),
         }

@@ -94,12 +94,13 @@ impl Service {
         let open_for = Duration::from_millis(invite.for_ms);
         let fingerprint = self.identity.fingerprint();
         let token = self
+            .net
             .invitations
             .invite(now(), open_for, addresses, fingerprint);
         match token {
             Ok(token) => {
                 if let Some(node) = invite.replaces {
-                    self.invitations.replaces(&token, node);
+                    self.net.invitations.replaces(&token, node);
                 }
                 let token = token.to_string();
                 ask.reply.answer(Invitation { token });
@@ -141,7 +142,7 @@ impl Service {
         let nodes = &self.node.views().nodes;
         let is_evicted = |name: &String| nodes.get(name).is_some_and(|node| node.evicted);
         let may_come = |one: &mut Early| {
-            let replaces = self.invitations.replaced_by(one.guest.fingerprint());
+            let replaces = self.net.invitations.replaced_by(one.guest.fingerprint());
             replaces.is_some() || !is_evicted(&one.request.name) || now() >= one.until
         };
         let early = &mut self.people.early;
@@ -152,7 +153,7 @@ impl Service {
 
     /// It becomes a node by a change like any other.
     fn ask_to_admit(&mut self, guest: Guest, request: JoinRequest) {
-        let replaced = self.invitations.replaced_by(guest.fingerprint());
+        let replaced = self.net.invitations.replaced_by(guest.fingerprint());
         let verb = Verb::AdmitNode {
             node: request.name.clone(),
             fingerprint: guest.fingerprint().to_string(),

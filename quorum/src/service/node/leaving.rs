@@ -178,7 +178,7 @@ impl Service {
 
     /// Do the others say that this machine is no node any more?
     pub(super) fn is_put_out(&self) -> bool {
-        self.refused_by.is_any() && self.node.role(now()) == Role::Seeking
+        self.net.refused_by.is_any() && self.node.role(now()) == Role::Seeking
     }
 
     /// What anybody is told then who wants to change something here.
@@ -194,7 +194,7 @@ impl Service {
         let belongs = format!("this machine belongs to the cluster {cluster} already");
         let fingerprint = self.identity.fingerprint().to_string();
         let has_left = has_left(self.node.views(), self.me, &fingerprint);
-        let is_out = has_left || self.refused_by.is_any();
+        let is_out = has_left || self.net.refused_by.is_any();
         let role = self.node.role(now());
         let has_a_seat = matches!(role, Role::Member { .. } | Role::Owner { .. });
         if has_a_seat && !is_out {

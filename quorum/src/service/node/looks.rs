@@ -84,7 +84,7 @@ impl Service {
     fn watch_config(&mut self, ask: Ask, watch: WatchConfig) {
         let after = watch.after.map(|text| text.parse::<Position>());
         match after.transpose() {
-            Ok(after) => self.watches.add(ask, watch.below, after),
+            Ok(after) => self.callers.watches.add(ask, watch.below, after),
             Err(_) => {
                 let next = "--after takes a position as this command prints it, such as 7.1234";
                 let what = "what stands behind --after is no position";

@@ -35,8 +35,8 @@ mod moving;
 mod network;
 mod networks;
 mod opening;
+mod parts;
 mod people;
-mod places;
 mod prospects;
 mod quorum_disk;
 mod refusals;
@@ -48,6 +48,7 @@ mod units;
 mod view;
 mod watches;
 
+pub use crate::host::node_files::Places;
 pub use check::{Check, Finding};
 pub use documents::{
     Changed, Disk, Fate, Group, Hold, Interface, Network, Node as NodeStatus, Plan, Resource,
@@ -57,49 +58,40 @@ pub use joining::{Admission, JoinRequest, Known, OTHER_CLUSTER, RejoinRequest};
 pub use leaving::{SetAside, forget_if_left, is_out, set_aside};
 pub use metrics::Metrics;
 pub use opening::ServeError;
-pub use places::Places;
 pub use seat::Seat;
 pub use watches::Seen;
 
-use super::admin::{AdminServer, Ask};
-use super::comms::{BeatEvent, Beats, Outgoing, Peers, RecordEvent, Records};
+use super::admin::Ask;
+use super::comms::{BeatEvent, Outgoing, RecordEvent};
 use super::disk::{Contender, Told, Writer};
 use super::events::Journal;
 use super::identity::Identity;
-use super::invite::Invitations;
-use super::store::Keeper;
 use crate::arbiter::Ownership;
 use crate::host::now;
 use crate::host::panics::end_with_any_thread;
 use crate::kinds::address::OnHost;
 use adoption::Adoption;
 use alerts::Alerts;
-use beforehand::{Had, Questions};
-use check::{Look, Surveys};
+use beforehand::Had;
+use check::Look;
 use clock::clock;
-use company::Company;
 use disks::{Disks, Sights};
-use fitness::Fitness;
-use followed::{Follower, Noticed};
-use held::Held;
-use lives::Lives;
-use monitors::{Heard, Monitors};
+use followed::Noticed;
+use monitors::Heard;
+use parts::{Callers, Net, Resources, Stored};
 use people::People;
 use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
-use quorum_core::ids::Position;
 use quorum_core::node::{LogOrder, Node, Output};
 use quorum_core::resource::{News, Order};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::DiskPlace;
-use refusals::Refusals;
 use repeated::Repeated;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
-use watches::Watches;
 
 /// What comes to the thread of the node.
 enum Letter {
@@ -159,67 +151,56 @@ impl Stopper {
 pub struct Service {
     mailbox: Receiver<Letter>,
     letters: Sender<Letter>,
-    seat: Seat,
     node: Node,
+    journal: Journal,
+    alerts: Alerts,
+    /// The changes that were requested and are not answered yet.
+    people: People,
+
+    net: Net,
+    resources: Resources,
+    callers: Callers,
+    stored: Stored,
+
+    // Who this node is.
+    seat: Seat,
     me: NodeNumber,
-    beats: Beats,
-    records: Records,
+    identity: Arc<Identity>,
+    times: ClusterTimes,
+    started: Instant,
+    /// Its state folder.
+    state: PathBuf,
+
+    // The quorum disk.
     contender: Contender,
     disks: Disks,
     sights: Sights,
     writer: Writer,
-    monitors: Monitors,
-    held: Held,
-    alerts: Alerts,
-    fitness: Fitness,
-    follower: Follower,
-    keeper: Keeper,
-    /// None on a host that is played: its systemd is another's.
-    adoption: Option<Adoption>,
-    journal: Journal,
-    invitations: Invitations,
-    identity: Arc<Identity>,
-    people: People,
-    company: Company,
-    surveys: Surveys,
-    /// The addresses that this host has by its own configuration.
-    on_host: Vec<OnHost>,
-    questions: Questions,
-    watches: Watches,
-    /// Keeps the socket open.
-    admin: AdminServer,
     /// What the disk has proved so far.
     ownership: Option<Ownership>,
     proof: Option<Instant>,
     /// The disk is fed at least so often.
     feed_every: Duration,
-    times: ClusterTimes,
-    started: Instant,
     /// How long the disk took for the last clean round.
     disk_round: Option<Duration>,
     /// Whom this node is taking the disk from, if that has not given it away.
     victim: Option<NodeNumber>,
-    /// Since when a resource starts or stops, by its group's name and its own.
-    asked: BTreeMap<(String, String), Instant>,
-    kept: Position,
-    peers: Peers,
-    /// Those that are to be elsewhere, and since when.
-    moving: BTreeMap<NodeNumber, Instant>,
-    lives: Lives,
     /// Why it cannot contend for the quorum disk.
     no_disk: Repeated,
-    /// Those that have told this node that it is none of theirs.
-    refused_by: Refusals,
-    /// Its state folder.
-    state: PathBuf,
-    /// This machine belongs to no cluster from its end on.
-    forgets: bool,
-    /// What its next life begins with, if that is another seat.
-    next_seat: Option<Seat>,
+
+    // Changes of address.
+    /// Those that are to be elsewhere, and since when.
+    moving: BTreeMap<NodeNumber, Instant>,
     /// The others are yet to be told of its new addresses.
     is_moved: bool,
     looks_at_seat: Instant,
     seat_trouble: Repeated,
+
+    // How this run of the service ends.
+    /// This machine belongs to no cluster from its end on.
+    forgets: bool,
+    /// What its next life begins with, if that is another seat.
+    next_seat: Option<Seat>,
     /// It has left, and is to take part again: its next life does that.
     starts_again: bool,
     asked_to_stop: bool,
@@ -267,20 +248,23 @@ impl Service {
             self.finish_surveys();
             self.finish_sights();
             self.go_on_with_changes();
-            self.watches.go_on(self.node.copy());
+            self.callers.watches.go_on(self.node.copy());
         }
         self.leave_late();
         if self.forgets {
-            self.adoption.into_iter().for_each(Adoption::give_back);
+            self.resources
+                .adoption
+                .into_iter()
+                .for_each(Adoption::give_back);
             // Its thread writes what it has got, and then no more.
-            drop(self.keeper);
+            drop(self.stored.writer);
             if let Err(why) = set_aside(&self.state) {
                 let trouble = telling::trouble("state", why.to_string());
                 self.journal.tell(trouble);
             }
         }
         // Nobody is answered any more: whoever finds the new seat waits for the new life.
-        drop(self.admin);
+        drop(self.callers.admin);
         if let Some(Err(why)) = self.next_seat.map(|seat| seat.write(&self.state)) {
             let trouble = telling::trouble("state", why.to_string());
             self.journal.tell(trouble);
@@ -296,7 +280,7 @@ impl Service {
         let due = self.node.next_deadline();
         let left = due.map_or(Duration::MAX, |due| due.saturating_since(now()));
         let somebody_waits =
-            !self.people.is_empty() || !self.surveys.is_empty() || !self.sights.is_empty();
+            !self.people.is_empty() || !self.callers.surveys.is_empty() || !self.sights.is_empty();
         left.min(if somebody_waits {
             PEOPLE_AT_LEAST
         } else {
@@ -329,7 +313,7 @@ impl Service {
             return Duration::ZERO;
         }
         let now = now();
-        let until = self.company.waits(now);
+        let until = self.callers.company.waits(now);
         until.map_or(Duration::ZERO, |until| until.saturating_since(now))
     }
 
@@ -338,7 +322,7 @@ impl Service {
         if self.people.asked.is_empty() || !self.patience().is_zero() {
             return;
         }
-        self.company.go();
+        self.callers.company.go();
         let asked = std::mem::take(&mut self.people.asked);
         self.node.ask_all(clock(), asked);
     }
@@ -362,7 +346,7 @@ impl Service {
                 self.tell_of_resource(&news);
                 if let News::Failed(unit, _) | News::Failing(unit, _) | News::Unfit(unit, _) = &news
                 {
-                    self.fitness.has_failed(&unit.group);
+                    self.resources.fitness.has_failed(&unit.group);
                 }
                 let has_files = self.has_files(news.group());
                 self.node.news(clock(), news);
@@ -419,7 +403,7 @@ impl Service {
                     self.all_know(ticket);
                 }
                 Output::SetAside(aside) => {
-                    self.keeper.set_aside(telling::unlike(aside.why));
+                    self.stored.writer.set_aside(telling::unlike(aside.why));
                     self.journal.tell(telling::set_aside(&aside, &self.node));
                 }
                 Output::Event(event) => {
@@ -434,7 +418,7 @@ impl Service {
             self.writer.append(records);
         }
         // The longest datagram of ours is far below the bound.
-        let _too_long = self.beats.send_all(datagrams);
+        let _too_long = self.net.beats.send_all(datagrams);
         self.keep_copy();
     }
 
@@ -442,42 +426,42 @@ impl Service {
     fn keep_copy(&mut self) {
         let copy = self.node.copy();
         let position = copy.position();
-        if position == self.kept {
-            if self.peers.is_empty() {
+        if position == self.stored.position {
+            if self.net.peers.is_empty() {
                 self.know_peers();
             }
             return;
         }
         let mut concerns_cluster = false;
-        match copy.records_after(self.kept) {
+        match copy.records_after(self.stored.position) {
             Some(records) => {
                 for record in records {
-                    self.keeper.follow(record, copy.database());
+                    self.stored.writer.follow(record, copy.database());
                     concerns_cluster |= record.transaction().concerns_cluster();
                 }
             }
             None => {
-                self.keeper.replace(copy.database());
+                self.stored.writer.replace(copy.database());
                 concerns_cluster = true;
             }
         }
         if !concerns_cluster {
-            self.kept = position;
+            self.stored.position = position;
             return;
         }
-        for happening in telling::of_records(copy, self.kept, clock().clock.wall_ms) {
+        for happening in telling::of_records(copy, self.stored.position, clock().clock.wall_ms) {
             self.journal.tell(happening);
         }
-        self.kept = position;
+        self.stored.position = position;
         self.alerts.know(copy.database());
         if let Some(name) = self.node.name_of(self.me) {
             let views = self.node.views();
-            self.fitness.know(&self.seat.name, name, views);
+            self.resources.fitness.know(&self.seat.name, name, views);
         }
         self.follow_files();
         let groups = self.node.views().groups.values();
         let held = groups.filter(|group| group.held).map(|group| &group.name);
-        if let Err(why) = self.held.keep(held.cloned().collect()) {
+        if let Err(why) = self.resources.held.keep(held.cloned().collect()) {
             let why = format!("the checks of a held group go on: {why}");
             self.journal.tell(telling::trouble("monitor", why));
         }

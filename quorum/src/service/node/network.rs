@@ -22,10 +22,10 @@ impl Service {
             BeatEvent::Received(beat) => match Datagram::from_bytes(&beat.bytes) {
                 Ok(datagram) => {
                     let (now, life) = (clock(), datagram.life);
-                    match self.lives.hear(now.at, beat.from, life, beat.address) {
+                    match self.net.lives.hear(now.at, beat.from, life, beat.address) {
                         Voice::Known => {}
                         // A service that was killed has closed no connection: what is sent there would be lost for long.
-                        Voice::Reborn => self.records.redial(beat.from),
+                        Voice::Reborn => self.net.records.redial(beat.from),
                         Voice::Other => return,
                         Voice::Twin(here, there) => {
                             let name = self.name_of(beat.from);
@@ -47,10 +47,10 @@ impl Service {
                 works,
             } => {
                 if works {
-                    self.records.redial(node);
-                    self.surveys.heard.insert((node, address));
+                    self.net.records.redial(node);
+                    self.callers.surveys.heard.insert((node, address));
                 } else {
-                    self.surveys.heard.remove(&(node, address));
+                    self.callers.surveys.heard.remove(&(node, address));
                 }
                 let node = self.name_of(node);
                 self.journal.tell(telling::network(&node, address, works));
@@ -89,7 +89,7 @@ impl Service {
             },
             // Whoever was told less than all begins anew: a link that has room again is a new one.
             RecordEvent::Up { to } | RecordEvent::Room { to } => {
-                self.refused_by.end(to);
+                self.net.refused_by.end(to);
                 self.node.link(clock(), to, true);
             }
             RecordEvent::Down { to, .. } => self.node.link(clock(), to, false),
@@ -99,7 +99,7 @@ impl Service {
     }
 
     fn refused(&mut self, node: NodeNumber, why: &str) {
-        if self.refused_by.is_news(now(), node) {
+        if self.net.refused_by.is_news(now(), node) {
             let node = self.name_of(node);
             self.journal.tell(telling::refused(&node, why));
         }
@@ -108,7 +108,7 @@ impl Service {
     pub(super) fn send(&mut self, to: &[NodeNumber], message: &Message) {
         let bytes = message.to_bytes();
         for to in to {
-            match self.records.send(*to, bytes.clone()) {
+            match self.net.records.send(*to, bytes.clone()) {
                 Ok(()) | Err(NotSent::Down) => {}
                 // It begins anew when there is room.
                 Err(_) => self.node.link(clock(), *to, false),
@@ -132,7 +132,7 @@ impl Service {
         let at = now();
         let before = std::mem::take(&mut self.moving);
         for (number, peer) in peers {
-            let known = self.peers.get(number);
+            let known = self.net.peers.get(number);
             let known = known.filter(|known| known.fingerprint == peer.fingerprint);
             let is_elsewhere = |known: &&Peer| {
                 let mut addresses = peer.addresses.iter();
@@ -150,7 +150,7 @@ impl Service {
     }
 
     pub(super) fn know_peers(&mut self) {
-        if let Some(adoption) = &mut self.adoption {
+        if let Some(adoption) = &mut self.resources.adoption {
             let own_name = self.node.name_of(self.me);
             adoption.follow(self.node.views(), own_name.unwrap_or(&self.seat.own_name));
         }
@@ -183,22 +183,22 @@ impl Service {
             peers = self.seat.known_peers();
         }
         self.leave_time_to_move(&mut peers);
-        if peers == self.peers {
+        if peers == self.net.peers {
             return;
         }
-        self.beats.avoid(avoided.clone());
+        self.net.beats.avoid(avoided.clone());
         let is_avoided = |ip: IpAddr| avoided.iter().any(|network| network.has(ip));
-        let heard = &mut self.surveys.heard;
+        let heard = &mut self.callers.surveys.heard;
         for (node, _) in heard.extract_if(.., |(_, address)| is_avoided(address.ip())) {
             // What is not heard by heartbeats carries no records either.
-            self.records.redial(node);
+            self.net.records.redial(node);
         }
-        let taken = self.beats.set_peers(peers.clone());
-        if let Err(why) = taken.and_then(|()| self.records.set_peers(records_of(&peers))) {
+        let taken = self.net.beats.set_peers(peers.clone());
+        if let Err(why) = taken.and_then(|()| self.net.records.set_peers(records_of(&peers))) {
             self.journal
                 .tell(telling::trouble("network", why.to_string()));
         }
-        self.peers = peers;
+        self.net.peers = peers;
     }
 }
 

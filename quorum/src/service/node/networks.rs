@@ -58,15 +58,15 @@ fn addresses(texts: &[String]) -> impl Iterator<Item = SocketAddr> {
 impl Service {
     pub(super) fn interfaces_seen(&mut self, on_host: Vec<OnHost>) {
         self.look_for_links(&on_host);
-        self.on_host = on_host;
+        self.net.on_host = on_host;
         self.look_at_networks();
     }
 
     /// How this node stands in each network: by its interfaces, and by who is heard there.
     pub(super) fn look_at_networks(&mut self) {
-        let on_host = std::mem::take(&mut self.on_host);
+        let on_host = std::mem::take(&mut self.net.on_host);
         self.look_at_networks_with(&on_host);
-        self.on_host = on_host;
+        self.net.on_host = on_host;
     }
 
     /// Whether any network leads here: by an address of this node, or where clients are.
@@ -131,7 +131,9 @@ impl Service {
                     .filter(|address| network.prefix.has(address.ip()))
                     .peekable();
                 let talks = network.purpose.serves_cluster() && there.peek().is_some();
-                talks && !there.any(|address| self.surveys.heard.contains(&(node.number, address)))
+                talks
+                    && !there
+                        .any(|address| self.callers.surveys.heard.contains(&(node.number, address)))
             });
             let interface = Interface {
                 name: one.map(|one| one.interface.clone()),

@@ -13,6 +13,7 @@ use super::followed::Follower;
 use super::held::Held;
 use super::lives::Lives;
 use super::monitors::{Monitors, Surroundings};
+use super::parts::{Callers, Net, Resources, Stored};
 use super::people::People;
 use super::refusals::Refusals;
 use super::repeated::Repeated;
@@ -25,7 +26,7 @@ use crate::service::events::Journal;
 use crate::service::identity::{Identity, IdentityError};
 use crate::service::invite::Invitations;
 use crate::service::random;
-use crate::service::store::{Keeper, Store, StoreNotice};
+use crate::service::store::{Store, StoreNotice, StoreWriter};
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Life;
@@ -188,7 +189,7 @@ impl Service {
             let _ended = to.send(Letter::Monitor(heard));
         })?;
         let to = journal.clone();
-        let keeper = Keeper::start(store, copy.database().clone(), move |notice| {
+        let store_writer = StoreWriter::start(store, copy.database().clone(), move |notice| {
             to.tell(telling::of_store(&notice));
         })?;
         let settings = AdminSettings {
@@ -200,7 +201,6 @@ impl Service {
         let admin = AdminServer::start(settings, move |ask| {
             let _ended = to.send(Letter::Ask(Box::new(ask)));
         })?;
-        let kept = copy.position();
         let adoption = if *places == Places::of_host() {
             let to = journal.clone();
             Some(Adoption::start(move |text| {
@@ -210,34 +210,47 @@ impl Service {
             None
         };
         Ok(Self {
-            adoption,
             mailbox,
             letters,
             seat,
             node,
             me,
-            beats,
-            records,
+            net: Net {
+                beats,
+                records,
+                invitations,
+                peers: Peers::new(),
+                lives: Lives::new(times.missed()),
+                refused_by: Refusals::default(),
+                on_host: Vec::new(),
+            },
+            resources: Resources {
+                monitors,
+                held,
+                fitness,
+                follower,
+                adoption,
+                pending_since: BTreeMap::new(),
+            },
+            callers: Callers {
+                admin,
+                company: Company::default(),
+                surveys: Surveys::default(),
+                questions: Questions::default(),
+                watches: Watches::default(),
+            },
+            stored: Stored {
+                writer: store_writer,
+                position: copy.position(),
+            },
             contender,
             disks,
             sights: Sights::default(),
             writer,
-            monitors,
-            held,
             alerts,
-            fitness,
-            follower,
-            keeper,
             journal,
-            invitations,
             identity,
             people: People::default(),
-            company: Company::default(),
-            surveys: Surveys::default(),
-            on_host: Vec::new(),
-            questions: Questions::default(),
-            watches: Watches::default(),
-            admin,
             ownership: None,
             proof: None,
             feed_every,
@@ -245,13 +258,8 @@ impl Service {
             started: clock.at,
             disk_round: None,
             victim: None,
-            asked: BTreeMap::new(),
-            kept,
-            peers: Peers::new(),
             moving: BTreeMap::new(),
-            lives: Lives::new(times.missed()),
             no_disk: Repeated::default(),
-            refused_by: Refusals::default(),
             state: places.state.clone(),
             forgets: false,
             next_seat: None,

@@ -222,7 +222,7 @@ impl Service {
         waiting.command = command;
         let ticket = self.people.take(waiting);
         self.people.asked.push((ticket, request));
-        self.company.asked(now());
+        self.callers.company.asked(now());
     }
 
     pub(super) fn request(
@@ -280,7 +280,7 @@ impl Service {
             }
         }
         if answered > 0 {
-            self.company.answered(at, answered);
+            self.callers.company.answered(at, answered);
         }
     }
 

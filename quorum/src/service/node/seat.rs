@@ -3,6 +3,7 @@
 use super::super::comms::{Peer, Peers};
 use super::super::files;
 use super::joining::Known;
+use crate::host::node_files::{SEAT_BYTES_MAX as BYTES_MAX, SEAT_FILE as FILE};
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::ids::ClusterId;
 use quorum_core::times::Profile;
@@ -11,14 +12,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// The file of a node's seat, in its state folder.
-const FILE: &str = "seat.json";
-
 /// Beside it while the others are yet to be told of its new addresses.
 const MOVED: &str = "address-is-new";
-
-/// A longer file is none of ours.
-const BYTES_MAX: u64 = 64 * 1024;
 
 /// A node's seat.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -22,7 +22,8 @@ impl Service {
         };
         let details = &mut happening.details;
         let asked_at = self
-            .asked
+            .resources
+            .pending_since
             .remove(&(unit.group.clone(), unit.resource.clone()));
         if let Some(asked_at) = asked_at {
             let took = now().saturating_since(asked_at).as_millis();

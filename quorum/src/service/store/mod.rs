@@ -14,10 +14,13 @@
 //! * a full file system costs room for news, and nothing that is there.
 
 mod file;
-mod keeper;
+mod writer;
 
 pub use file::{Unusable, read};
-pub use keeper::Keeper;
+pub use writer::StoreWriter;
+// The name under which it was released.
+#[doc(hidden)]
+pub use writer::StoreWriter as Keeper;
 
 use super::files;
 use file::Frames;

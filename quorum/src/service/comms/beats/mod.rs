@@ -27,7 +27,7 @@ mod transport;
 
 use super::roster::Roster;
 use super::{CommsError, Peers, SameKey, host, tls};
-use crate::host::make_thread_urgent;
+use crate::arbiter::make_thread_urgent;
 use crate::service::identity::Identity;
 use crate::service::runtime;
 use quorum_core::ids::NodeNumber;

@@ -80,16 +80,16 @@ impl Service {
         let nodes = nodes.map(|node| node.number);
         let nodes = nodes.filter(|node| !of_members || members.contains(node));
         let all = nodes.chain([self.me]).collect();
-        let ticket = self.surveys.open.begin(ask, ANSWER_MAX, all);
+        let ticket = self.callers.surveys.open.begin(ask, ANSWER_MAX, all);
         self.ask_for_looks();
         self.look_here(self.me, ticket);
     }
 
     /// Asks all who have not answered. Whoever is no member yet may be one the next time.
     fn ask_for_looks(&mut self) {
-        self.surveys.ask_again = now() + ASK_AGAIN;
+        self.callers.surveys.ask_again = now() + ASK_AGAIN;
         let members = self.members();
-        let open = self.surveys.open.unanswered();
+        let open = self.callers.surveys.open.unanswered();
         let open: Vec<(u64, Vec<NodeNumber>)> = open
             .map(|(ticket, nodes)| (ticket, nodes.intersection(&members).copied().collect()))
             .collect();
@@ -105,14 +105,14 @@ impl Service {
 
     /// A node wants this one to look at itself. One look answers all who ask meanwhile.
     pub(super) fn look_here(&mut self, from: NodeNumber, ticket: u64) {
-        if self.surveys.askers.contains(&(from, ticket)) {
+        if self.callers.surveys.askers.contains(&(from, ticket)) {
             return;
         }
-        self.surveys.askers.push((from, ticket));
-        if self.surveys.askers.len() > 1 {
+        self.callers.surveys.askers.push((from, ticket));
+        if self.callers.surveys.askers.len() > 1 {
             return;
         }
-        self.surveys.tell_at = now() + SILENCE;
+        self.callers.surveys.tell_at = now() + SILENCE;
         let views = self.node.views();
         let task = Task {
             seat: self.seat.clone(),
@@ -126,29 +126,29 @@ impl Service {
         let thread = std::thread::Builder::new().name("look".into()).spawn(look);
         if thread.is_err() {
             // Nobody answers for this node, and that is what is found.
-            self.surveys.askers.clear();
+            self.callers.surveys.askers.clear();
         }
     }
 
     /// This node has looked at itself.
     pub(super) fn looked(&mut self, look: Look) {
-        self.surveys.found = Some(look);
+        self.callers.surveys.found = Some(look);
     }
 
     /// Tells what this node has found to all who have asked.
     fn tell_look(&mut self) {
-        let Some(mut look) = self.surveys.found.take() else {
+        let Some(mut look) = self.callers.surveys.found.take() else {
             return;
         };
         let views = self.node.views();
-        look.silent = look::silent(views, &self.members(), &self.surveys.heard);
-        if !look.silent.is_empty() && now() < self.surveys.tell_at {
-            self.surveys.found = Some(look);
+        look.silent = look::silent(views, &self.members(), &self.callers.surveys.heard);
+        if !look.silent.is_empty() && now() < self.callers.surveys.tell_at {
+            self.callers.surveys.found = Some(look);
             return;
         }
         look.clock_ms = clock().clock.wall_ms;
         let bytes = serde_json::to_vec(&look).unwrap_or_default();
-        for (node, ticket) in std::mem::take(&mut self.surveys.askers) {
+        for (node, ticket) in std::mem::take(&mut self.callers.surveys.askers) {
             if node == self.me {
                 self.look_came(node, ticket, &bytes);
             } else {
@@ -162,17 +162,17 @@ impl Service {
     pub(super) fn look_came(&mut self, from: NodeNumber, ticket: u64, look: &[u8]) {
         if let Ok(look) = serde_json::from_slice(look) {
             let look = (look, clock().clock.wall_ms);
-            self.surveys.open.came(from, ticket, look);
+            self.callers.surveys.open.came(from, ticket, look);
         }
     }
 
     /// Compares what the nodes have found.
     pub(super) fn finish_surveys(&mut self) {
         self.tell_look();
-        if !self.surveys.open.is_empty() && now() >= self.surveys.ask_again {
+        if !self.callers.surveys.open.is_empty() && now() >= self.callers.surveys.ask_again {
             self.ask_for_looks();
         }
-        for over in self.surveys.open.over() {
+        for over in self.callers.surveys.open.over() {
             let check = self.compare(over.answers);
             over.ask.reply.answer(check);
         }

@@ -25,9 +25,9 @@ enum Order {
     SetAside(String),
 }
 
-/// Keeps a node's copy. It ends with [`Keeper::finish`]; dropped, it may leave an older copy behind a slow disk.
+/// Keeps a node's copy. It ends with [`StoreWriter::finish`]; dropped, it may leave an older copy behind a slow disk.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct StoreWriter {
     orders: Option<Sender<Order>>,
     /// How many orders wait.
     waiting: Arc<AtomicUsize>,
@@ -36,8 +36,8 @@ pub struct Keeper {
     thread: Option<JoinHandle<()>>,
 }
 
-impl Keeper {
-    /// Starts with what [`Store::open`] has found. Notices come on the thread of the keeper.
+impl StoreWriter {
+    /// Starts with what [`Store::open`] has found. Notices come on the thread of the writer.
     ///
     /// # Errors
     /// When the OS has no thread to give.
@@ -109,7 +109,7 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for StoreWriter {
     fn drop(&mut self) {
         self.orders = None;
         if let Some(thread) = self.thread.take() {

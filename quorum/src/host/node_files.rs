@@ -1,6 +1,13 @@
-//! Where a node keeps what is its own.
+//! The files of a cluster node that more than one layer uses.
 
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+
+/// The file in the state folder that says which cluster this machine belongs to. The service writes it.
+pub(crate) const SEAT_FILE: &str = "seat.json";
+
+/// A longer file was not written by this program.
+pub(crate) const SEAT_BYTES_MAX: u64 = 64 * 1024;
 
 /// The folders of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,5 +57,24 @@ impl Places {
     #[must_use]
     pub fn held(&self) -> PathBuf {
         self.run.join("held")
+    }
+
+    /// This host's name for its cluster's quorum disk; none if the machine belongs to no cluster.
+    ///
+    /// The key `disk` is all that the layers below the service know of the seat file. A monitor outlives upgrades of
+    /// the service, so the key must stay.
+    pub(crate) fn quorum_disk(&self) -> io::Result<Option<String>> {
+        #[derive(serde::Deserialize)]
+        struct Named {
+            disk: String,
+        }
+        let path = self.state.join(SEAT_FILE);
+        let file = match std::fs::File::open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        let named: Named = serde_json::from_reader(io::BufReader::new(file.take(SEAT_BYTES_MAX)))
+            .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
+        Ok(Some(named.disk))
     }
 }

@@ -1,0 +1,64 @@
+//! The state of a [`Service`](super::Service), grouped by what belongs together.
+
+use super::adoption::Adoption;
+use super::beforehand::Questions;
+use super::check::Surveys;
+use super::company::Company;
+use super::fitness::Fitness;
+use super::followed::Follower;
+use super::held::Held;
+use super::lives::Lives;
+use super::monitors::Monitors;
+use super::refusals::Refusals;
+use super::watches::Watches;
+use crate::kinds::address::OnHost;
+use crate::service::admin::AdminServer;
+use crate::service::comms::{Beats, Peers, Records};
+use crate::service::invite::Invitations;
+use crate::service::store::StoreWriter;
+use quorum_core::Instant;
+use quorum_core::ids::Position;
+use std::collections::BTreeMap;
+
+/// The connections to the other nodes, and what this node knows about their other ends.
+pub(super) struct Net {
+    pub(super) beats: Beats,
+    pub(super) records: Records,
+    pub(super) invitations: Invitations,
+    /// The nodes that `beats` and `records` currently accept.
+    pub(super) peers: Peers,
+    pub(super) lives: Lives,
+    /// The nodes that have answered that this node is not in their cluster.
+    pub(super) refused_by: Refusals,
+    /// The addresses that this host has from its own configuration.
+    pub(super) on_host: Vec<OnHost>,
+}
+
+/// Everything that runs and watches this node's resources.
+pub(super) struct Resources {
+    pub(super) monitors: Monitors,
+    pub(super) held: Held,
+    pub(super) fitness: Fitness,
+    pub(super) follower: Follower,
+    /// None for a node whose folders are not the host's: it must leave the host's systemd alone.
+    pub(super) adoption: Option<Adoption>,
+    /// When each pending start or stop was ordered, by group name and resource name.
+    pub(super) pending_since: BTreeMap<(String, String), Instant>,
+}
+
+/// The administration socket, and the requests that wait for something other than the log.
+pub(super) struct Callers {
+    /// Dropping it closes the socket.
+    pub(super) admin: AdminServer,
+    pub(super) company: Company,
+    pub(super) surveys: Surveys,
+    pub(super) questions: Questions,
+    pub(super) watches: Watches,
+}
+
+/// This node's copy of the database on its own disk.
+pub(super) struct Stored {
+    pub(super) writer: StoreWriter,
+    /// The last transaction that was handed to `writer`.
+    pub(super) position: Position,
+}
