@@ -1,7 +1,4 @@
 //! `qctl cluster create`: a cluster begins, with one machine and one shared disk.
-//!
-//! Its first changes stand in this node's own copy of the database. The disk gets an empty log, and the node that owns it
-//! for the first time writes into it what the log does not have: the way in which any node brings back what a disk has lost.
 
 use super::host::Host;
 use super::listen::ListenArgs;
@@ -11,21 +8,16 @@ use crate::Context;
 use crate::arbitrate::setup::ProfileArg;
 use crate::disk::plan::{Consent, OVER_CONTENT};
 use crate::exit::{Exit, Failure};
-use crate::log::cluster::{LogOnDisk, Rest, make_log};
+use crate::log::cluster::{Rest, make_log};
 use crate::output::{GOOD, Report};
 use crate::words::quoted;
 use quorum::service::admin::possible_name;
-use quorum::service::identity::Identity;
-use quorum::service::node::{Places, Seat, Status, is_out};
-use quorum::service::store::Store;
+use quorum::service::founding::{Founding, FoundingError, LocalNode};
+use quorum::service::node::{Seat, Status, is_out};
 use quorum_core::arbitration::Mode;
-use quorum_core::change::{Change, Verb};
-use quorum_core::database::{Database, Transaction, What};
-use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
-use quorum_core::placement::Seen;
-use quorum_core::update::Record;
 use serde_json::{Value, json};
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// A disk that nobody has is owned within this time.
@@ -121,80 +113,39 @@ impl Args {
     }
 
     fn create(self, context: &mut Context) -> Result<Exit, Failure> {
-        let places = self.host.places();
-        let node = self.listen.name()?;
-        let listen = self.listen.addresses(&[])?;
-        let identity = Identity::open_or_make(&places.config);
-        let identity = identity.map_err(|why| {
-            Failure::new(
-                Exit::CannotOpen,
-                why.to_string(),
-                "look at the folder /etc/qctl",
-            )
-        })?;
-        let id = ClusterId(random()?);
-        let times = self.profile.0.times(self.mode);
-        let mode = self.mode.name();
-        let profile = self.profile.0.name();
-        let first = |wwid: &str| Verb::CreateCluster {
-            name: self.name.clone(),
-            disk: wwid.to_owned(),
-            mode: mode.to_owned(),
-            profile: profile.to_owned(),
-            node: node.clone(),
-            fingerprint: identity.fingerprint().to_string(),
-            addresses: listen.iter().map(ToString::to_string).collect(),
+        let node = local_node(context, self.listen.name()?, self.listen.addresses(&[])?);
+        let failed = |why: FoundingError| {
+            if let FoundingError::Invalid(text) = why {
+                let next = format!("a plain name will do: {}", possible_name(&self.name));
+                return Failure::usage(text, next);
+            }
+            not_a_node(&why)
         };
-        // What cannot be is refused before the disk is touched.
-        first_transaction(id, &first("unknown")).map_err(|why| {
-            let next = format!("a plain name will do: {}", possible_name(&self.name));
-            Failure::usage(why.message, next)
-        })?;
-        let cluster = (self.name.as_str(), id);
+        let places = self.host.places();
+        let founding = Founding::new(&places, &self.name, self.mode, self.profile.0, node);
+        let founding = founding.map_err(failed)?;
+        let label = founding.label();
         let made = make_log(
             "cluster create",
             &self.disk,
-            cluster,
-            &times,
+            (&label.cluster, label.id),
+            &label.times,
             &self.consent,
             Rest::IsEmptied,
             context,
         )?;
-        let Some(LogOnDisk { wwid, bytes }) = made else {
+        let Some(log) = made else {
             return Ok(Exit::Done);
         };
-        let transaction = first_transaction(id, &first(&wwid))?;
-        let seat = Seat {
-            cluster: id.to_string(),
-            name: self.name.clone(),
-            node: 1,
-            own_name: node.clone(),
-            disk: self.disk.clone(),
-            log_bytes: bytes,
-            wwid: None,
-            without_disk: false,
-            returns: false,
-            mode: mode.to_owned(),
-            profile: profile.to_owned(),
-            listen,
-            initiator: context.global.initiator.clone(),
-            chap_file: context.global.chap_file.clone(),
-            known: Vec::new(),
-        };
-        keep(&places, &[transaction])
-            .and_then(|()| seat.write(&places.state))
-            .map_err(|why| {
-                let message = format!("{}: {why}", places.state.display());
-                Failure::new(Exit::CannotOpen, message, "make room there, and try again")
-            })?;
+        let seat = founding.finish(&log).map_err(failed)?;
         start::service(&self.host)?;
         wait_for_owner(context, &self.host)?;
         let created = Created {
-            cluster: self.name,
-            id: id.to_string(),
-            node,
-            disk: self.disk,
-            wwid,
+            cluster: seat.name,
+            id: seat.cluster,
+            node: seat.own_name,
+            disk: log.disk,
+            wwid: log.wwid,
             changed: true,
         };
         context.output.report(&created)?;
@@ -202,59 +153,42 @@ impl Args {
     }
 }
 
-/// Random bits for an id.
-fn random() -> Result<[u8; 16], Failure> {
-    let mut bytes = [0; 16];
-    std::fs::File::open("/dev/urandom")
-        .and_then(|mut source| io::Read::read_exact(&mut source, &mut bytes))
-        .map(|()| bytes)
-        .map_err(|why| Failure::new(Exit::CannotOpen, format!("/dev/urandom: {why}"), ""))
+/// This machine as a node, with the iSCSI credentials of the global options.
+pub(super) fn local_node(context: &Context, name: String, listen: Vec<SocketAddr>) -> LocalNode {
+    let mut node = LocalNode::new(name, listen);
+    node.initiator.clone_from(&context.global.initiator);
+    node.chap_file.clone_from(&context.global.chap_file);
+    node
 }
 
-/// The cluster's first transaction begins its first epoch.
-fn first_transaction(id: ClusterId, verb: &Verb) -> Result<Transaction, Failure> {
-    let position = Position {
-        epoch: Epoch(1),
-        place: 1,
+/// The exit code and the next step when founding, joining or recovering has failed.
+pub(super) fn not_a_node(why: &FoundingError) -> Failure {
+    let (exit, next) = match why {
+        FoundingError::NotAdmitted(why) => return super::join::not_let_in(why),
+        FoundingError::Invalid(text) => return Failure::usage(text.clone(), "qctl cluster --help"),
+        FoundingError::AlreadyNode(_) => (Exit::Unsafe, TO_LEAVE),
+        FoundingError::Identity(_) => (Exit::CannotOpen, "look at the folder /etc/qctl"),
+        FoundingError::BadAnswer(_) => (Exit::Transport, "qctl events"),
+        FoundingError::NoCluster => (Exit::NoSuch, "run this on a node of the cluster"),
+        FoundingError::ServiceRuns => (
+            Exit::Unsafe,
+            "qctl status; to recover anyway, first run on every node: systemctl stop qctl",
+        ),
+        FoundingError::UnusableCopy(_) => (
+            Exit::CannotOpen,
+            "take a copy from another node, with --from",
+        ),
+        FoundingError::CopyTooLarge => (
+            Exit::Unsafe,
+            "look for a smaller copy, and name it with --from",
+        ),
+        FoundingError::State { .. } => (
+            Exit::CannotOpen,
+            "check its permissions and free space, then try again",
+        ),
+        FoundingError::Random(_) | _ => (Exit::CannotOpen, "the same command again"),
     };
-    let judged = Change::from(verb.clone()).judge(&Database::new(), &Seen::default(), position);
-    let effects =
-        judged.map_err(|refusal| Failure::usage(refusal.text, "qctl cluster create --help"))?;
-    Ok(Transaction {
-        cluster: id,
-        position,
-        previous: Position::START,
-        at_ms: now_ms(),
-        owner: NodeNumber(1),
-        who: "qctl cluster create".into(),
-        reason: "the cluster begins".into(),
-        request: None,
-        what: What::Epoch {
-            mark: u64::from_be_bytes(id.0[..8].try_into().unwrap_or_default()),
-            effects,
-        },
-    })
-}
-
-pub(super) fn now_ms() -> u64 {
-    let at = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    u64::try_from(at.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
-}
-
-/// This machine's copy has nothing but these, the cluster's first ones. What was there is kept beside it.
-pub(super) fn keep(places: &Places, transactions: &[Transaction]) -> io::Result<()> {
-    let cluster = transactions.first().map(|first| first.cluster);
-    let (mut store, _, _) = Store::open(&places.state, cluster)?;
-    store.set_aside("a new log begins")?;
-    let mut database = Database::new();
-    store.replace(&database)?;
-    let mut records = Vec::new();
-    for transaction in transactions {
-        database.follow(transaction).map_err(io::Error::other)?;
-        let record = Record::of(transaction.clone());
-        records.push(record.ok_or(io::ErrorKind::InvalidData)?);
-    }
-    store.keep(&records, &database)
+    Failure::new(exit, why.to_string(), next)
 }
 
 pub(super) fn wait_for_owner(context: &mut Context, host: &Host) -> Result<(), Failure> {

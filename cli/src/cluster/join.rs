@@ -1,5 +1,6 @@
 //! `qctl cluster invite` and `join`: one more machine.
 
+use super::create::{local_node, not_a_node};
 use super::host::{Host, LOOK_MAX};
 use super::listen::{ListenArgs, lost_address};
 use super::place::{self, Standing, TO_LEAVE, taken};
@@ -7,10 +8,10 @@ use super::start;
 use crate::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{GOOD, Report};
-use quorum::service::comms::{self, JoinError};
-use quorum::service::identity::Identity;
+use quorum::service::comms::JoinError;
+use quorum::service::founding::request_admission;
 use quorum::service::invite::Token;
-use quorum::service::node::{Admission, JoinRequest, OTHER_CLUSTER, RejoinRequest, Seat, Status};
+use quorum::service::node::{OTHER_CLUSTER, Seat, Status};
 use quorum::service::requests::{Invitation, Invite, Reseat};
 use scsi::disk::Options;
 use serde_json::{Value, json};
@@ -159,29 +160,14 @@ impl Join {
             Some(seat) if start::answers(&self.host) => self.listen.addresses(&seat.listen)?,
             Some(_) | None => self.listen.addresses(&[])?,
         };
-        let identity = Identity::open_or_make(&places.config);
-        let identity = identity.map_err(|why| {
-            Failure::new(
-                Exit::CannotOpen,
-                why.to_string(),
-                "look at the folder /etc/qctl",
-            )
-        })?;
-        let request = RejoinRequest {
-            request: JoinRequest {
-                name: name.clone(),
-                addresses: addresses.clone(),
-            },
-            belongs_to: kept.as_ref().map(|seat| seat.cluster.clone()),
-        };
-        let request = serde_json::to_vec(&request).unwrap_or_default();
+        let node = local_node(context, name.clone(), addresses);
         context
             .output
             .progress("asking the cluster to let this machine in");
-        let answer = comms::join(&identity, token, &request, JOIN_MAX);
+        let answer = request_admission(&places, token, &node, kept.as_ref(), JOIN_MAX);
         context.output.progress("");
-        let answer = answer.map_err(|why| {
-            let refused = not_let_in(&why);
+        let admission = answer.map_err(|why| {
+            let refused = not_a_node(&why);
             match apart {
                 // What leads out of the one cluster leads into the other.
                 Some(apart) if refused.message.starts_with(OTHER_CLUSTER) => Failure {
@@ -190,13 +176,6 @@ impl Join {
                 },
                 Some(_) | None => refused,
             }
-        })?;
-        let admission: Admission = serde_json::from_slice(&answer).map_err(|why| {
-            Failure::new(
-                Exit::Transport,
-                format!("the cluster's answer: {why}"),
-                "qctl events",
-            )
         })?;
         if let Some(seat) = kept
             .as_ref()
@@ -208,31 +187,15 @@ impl Join {
         }
         let known = kept.as_ref().map(|seat| seat.disk.clone());
         let known = known.filter(|disk| look_at_disk(context, disk, &admission.wwid).is_none());
-        let disk = self.disk.or(known);
-        let seat = Seat {
-            cluster: admission.cluster,
-            name: admission.name,
-            node: admission.node,
-            own_name: name,
-            disk: disk.unwrap_or_else(|| admission.disk.clone()),
-            log_bytes: admission.log_bytes,
-            wwid: None,
-            without_disk: false,
-            returns: false,
-            mode: admission.mode,
-            profile: admission.profile,
-            listen: addresses,
-            initiator: context.global.initiator.clone(),
-            chap_file: context.global.chap_file.clone(),
-            known: admission.nodes,
-        };
+        let wwid = admission.wwid.clone();
+        let seat = node.seat(admission, self.disk.or(known));
         let reseat = Reseat {
             seat: seat.clone(),
             anew: kept.is_some_and(|kept| kept.node != seat.node),
             moved: false,
         };
         place::take(&self.host, &reseat)?;
-        if let Some(remark) = look_at_disk(context, &seat.disk, &admission.wwid) {
+        if let Some(remark) = look_at_disk(context, &seat.disk, &wwid) {
             context.output.message(&remark);
         }
         start::service(&self.host)?;
@@ -246,7 +209,7 @@ impl Join {
 }
 
 /// Why the cluster did not let this machine in. A machine that was refused may show the same token again.
-fn not_let_in(why: &JoinError) -> Failure {
+pub(super) fn not_let_in(why: &JoinError) -> Failure {
     let message = why.to_string();
     match why {
         JoinError::Silence(_) => Failure::new(

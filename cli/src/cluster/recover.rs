@@ -1,24 +1,15 @@
 //! `qctl cluster recover`: after a catastrophe, a new log is made from one copy of the database.
-//!
-//! The log begins with an epoch above all that the copy knows, and with everything that the copy holds. So the other nodes find
-//! that theirs are of another history: they set them aside, and take this one.
 
-use super::create::{keep, now_ms, wait_for_owner};
+use super::create::{not_a_node, wait_for_owner};
 use super::host::{Host, LOOK_MAX};
 use super::start;
 use crate::Context;
 use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure};
-use crate::log::cluster::{LogOnDisk, Rest, make_log};
+use crate::log::cluster::{Rest, make_log};
 use crate::output::{GOOD, Report, WARN};
-use quorum::service::node::Seat;
+use quorum::service::founding::Recovery;
 use quorum::service::requests::{GoAlone, ReturnToCluster};
-use quorum::service::store::{self, Store};
-use quorum_core::database::{Database, Effect, Value as Kept};
-use quorum_core::ids::Position;
-use quorum_core::tenancy::recovery::history;
-use quorum_core::times::ClusterTimes;
-use quorum_core::views::{Cluster, DiskPlace};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -26,9 +17,6 @@ use std::time::{Duration, Instant};
 
 /// Whoever lives is heard within this time.
 const LISTENS_MAX: Duration = Duration::from_secs(60);
-
-/// A node's copy has room for so many bytes of transactions behind an empty beginning, and the log gets them from there.
-const BYTES_MAX: usize = 900 * 1024;
 
 /// `qctl cluster recover`.
 #[derive(clap::Args, Debug)]
@@ -68,80 +56,31 @@ impl Args {
         if self.no_disk {
             return alone(context, &self.host, self.consent.yes);
         }
-        let places = self.host.places();
-        let unreadable = |why: io::Error| {
-            Failure::new(
-                Exit::CannotOpen,
-                why.to_string(),
-                "take a copy from another node, with --from",
-            )
-        };
-        if start::answers(&self.host) {
-            let message =
-                "the service of this machine runs: a cluster that lives needs no recovery";
-            let next =
-                "qctl status; to go on all the same, end it on every machine: systemctl stop qctl";
-            return Err(Failure::new(Exit::Unsafe, message, next));
-        }
-        let seat = Seat::read(&places.state).map_err(unreadable)?;
-        let id = seat.as_ref().and_then(Seat::id);
-        let (Some(mut seat), Some(id)) = (seat, id) else {
-            let message = "this machine belongs to no cluster";
-            return Err(Failure::new(
-                Exit::NoSuch,
-                message,
-                "do it on one that does",
-            ));
-        };
-        let copy = match &self.from {
-            Some(file) => {
-                let bytes = std::fs::read(file).map_err(unreadable)?;
-                store::read(&bytes, Some(id)).map_err(|why| unreadable(io::Error::other(why)))?
-            }
-            None => Store::open(&places.state, Some(id)).map_err(unreadable)?.1,
-        };
-        let last = copy.position();
-        if last == Position::START {
-            let why = io::Error::other("there is no copy of the database that can be used");
-            return Err(unreadable(why));
-        }
+        let recovery = Recovery::new(&self.host.places(), self.from.as_deref());
+        let recovery = recovery.map_err(|why| not_a_node(&why))?;
+        let last = recovery.position();
         let mut consent = self.consent.clone();
         consent.vouches = Some(format!(
-            "a new log begins from this copy, which is at {last}. While another machine of the cluster runs, the same services would run twice: only you know that all are off, or have ended their service"
+            "a new log begins from this copy, which is at {last}. If another node is still running, the same services would run twice: only you can confirm that every other node is off or has stopped its service"
         ));
-        let values = values(context, copy.database())?;
-        let (Some(mode), Some(profile)) = (seat.mode(), seat.profile()) else {
-            unreachable!("a seat is checked when it is read")
-        };
-        let times = ClusterTimes::of(profile, mode).arbitration;
-        // The cluster may have gone to another disk, and this machine's seat not have been written since.
-        let came_to = Cluster::of(copy.database())
-            .ok()
-            .and_then(|cluster| cluster.came_to);
-        let came_to = came_to.filter(|place| seat.wwid.as_ref() != Some(&place.wwid));
-        let present = came_to.map_or_else(|| seat.disk.clone(), |place| place.name);
-        let disk = self.disk.clone().unwrap_or(present);
-        let cluster = (seat.name.as_str(), id);
+        if recovery.omits_files() {
+            let what = "the files that travel with resources are left out: start each group first where it ran last";
+            context.output.message(what);
+        }
+        let label = recovery.label();
         let made = make_log(
             "cluster recover",
-            &disk,
-            cluster,
-            &times,
+            &self.disk.clone().unwrap_or_else(|| recovery.disk()),
+            (&label.cluster, label.id),
+            &label.times,
             &consent,
             Rest::Stays,
             context,
         )?;
-        let Some(LogOnDisk { wwid, bytes }) = made else {
+        let Some(log) = made else {
             return Ok(Exit::Done);
         };
-        let place = DiskPlace::new(wwid.clone(), disk.clone(), bytes);
-        let transactions = history(copy.database(), values, seat.number(), &place, now_ms());
-        (seat.disk, seat.log_bytes) = (disk.clone(), bytes);
-        seat.wwid = place.has_name().then(|| wwid.clone());
-        (seat.without_disk, seat.returns) = (false, false);
-        keep(&places, &transactions)
-            .and_then(|()| seat.write(&places.state))
-            .map_err(unreadable)?;
+        let seat = recovery.finish(&log).map_err(|why| not_a_node(&why))?;
         start::service(&self.host)?;
         // Whoever recovers has ended the service everywhere: there is no other node to wait for, nor a network to it.
         let wish = ReturnToCluster {
@@ -154,35 +93,13 @@ impl Args {
         let last = last.to_string();
         let recovered = Recovered {
             cluster,
-            disk,
-            wwid,
+            disk: log.disk,
+            wwid: log.wwid,
             last,
         };
         context.output.report(&recovered)?;
         Ok(Exit::Done)
     }
-}
-
-/// Everything that the database holds. Where that is too much, the files that travel with resources are kept anew while those run.
-fn values(context: &mut Context, database: &Database) -> Result<Vec<Effect>, Failure> {
-    let values = database.below("");
-    let values = values.map(|(key, value)| Effect::Set(key.clone(), value.clone()));
-    let mut values: Vec<Effect> = values.collect();
-    let is_much = |values: &[Effect]| Database::new().bytes_after(values) > BYTES_MAX;
-    if is_much(&values) {
-        values.retain(|effect| !matches!(effect, Effect::Set(_, Kept::Bytes(_))));
-        let what = "the files that travel with resources are left out: start each group first where it ran last";
-        context.output.message(what);
-    }
-    if is_much(&values) {
-        let message = "this copy of the database is too large for the beginning of a log";
-        return Err(Failure::new(
-            Exit::Unsafe,
-            message,
-            "look for a smaller copy, and name it with --from",
-        ));
-    }
-    Ok(values)
 }
 
 /// Does without the disk, on this machine alone.

@@ -14,6 +14,7 @@ mod failing;
 mod folder;
 mod kinds;
 mod leaving;
+mod library;
 mod mount;
 mod moving;
 mod namespace;

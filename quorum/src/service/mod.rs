@@ -2,6 +2,7 @@
 //!
 //! | module | what it is |
 //! |---|---|
+//! | [`founding`] | how a machine becomes a node: found, join, recover |
 //! | [`identity`] | a node's key, by which the others know it |
 //! | [`invite`] | how a new node and the cluster come to trust each other |
 //! | [`comms`] | heartbeats and records between the nodes |
@@ -17,6 +18,7 @@ pub mod comms;
 pub mod disk;
 pub mod events;
 mod files;
+pub mod founding;
 pub mod identity;
 pub mod invite;
 pub mod node;

@@ -1,0 +1,128 @@
+//! Programs that link the library found and join a cluster, and `qctl` operates it.
+
+#[path = "../../../quorum/examples/cluster_node.rs"]
+#[expect(dead_code, reason = "its `main` runs only in the example itself")]
+mod example;
+
+use crate::world::{World, until};
+use quorum::service::founding::{
+    DiskError, Founding, FoundingError, LocalNode, Overwrite, Recovery, prepare_disk,
+};
+use quorum::service::node::{Places, Seat};
+use quorum_core::arbitration::Mode;
+use quorum_core::times::Profile;
+use scsi::disk::Options;
+use std::io::Write;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+/// Cargo builds no examples for a single test, so this binary starts itself with the example's arguments in here.
+const ARGUMENTS: &str = "QCTL_TEST_EXAMPLE";
+
+#[test]
+fn the_example_founds_a_cluster_joins_it_and_takes_over() {
+    if let Ok(arguments) = std::env::var(ARGUMENTS) {
+        example::run(&arguments.lines().collect::<Vec<_>>()).unwrap();
+        return;
+    }
+    let world = World::new();
+    let (a, b) = (world.address("a"), world.address("b"));
+    let found = ["found", "a", &a, &disk(&world, "a"), "alpha"];
+    let _first = Daemon::start(&world, "a", &found, "");
+    until("a to own the disk", || {
+        (world.run("a", &["status"]).document["owner"] == "a").then_some(())
+    });
+    world.create_witness("a", "web").done();
+    let join = ["join", "b", &b, &disk(&world, "b")];
+    let _second = Daemon::start(&world, "b", &join, &world.invite("a", &[]));
+    until("b to be a member", || {
+        (world.run("b", &["status"]).code == 0).then_some(())
+    });
+    assert!(world.runs_on("web").starts_with("a "));
+
+    let running = Recovery::new(&Places::under(&world.file("a")), None);
+    assert!(matches!(running, Err(FoundingError::ServiceRuns)));
+
+    world.kill_host("a");
+    until("b to run the group", || {
+        world
+            .instances("web")
+            .pop()?
+            .starts_with("b ")
+            .then_some(())
+    });
+}
+
+#[test]
+fn founding_overwrites_neither_a_seat_nor_a_disk_in_use() {
+    let world = World::new();
+    let places = |host: &str| Places::under(&world.file(host));
+    let begin = |host: &str, cluster: &str| {
+        let node = LocalNode::new(host.to_owned(), vec![world.address(host).parse().unwrap()]);
+        Founding::new(
+            &places(host),
+            cluster,
+            Mode::Persistent,
+            Profile::Default,
+            node,
+        )
+    };
+    let prepare = |founding: &Founding, overwrite| {
+        let opened = scsi::disk::open(&disk(&world, "a"), &Options::default()).unwrap();
+        prepare_disk(opened, founding.label(), overwrite, &mut |_, _| {})
+    };
+    let found = |founding: &Founding| match prepare(founding, Overwrite::Nothing) {
+        Err(DiskError::InUse(found)) => found.join("; "),
+        other => panic!("{other:?}"),
+    };
+    assert!(matches!(begin("a", "a/b"), Err(FoundingError::Invalid(_))));
+    let alpha = begin("a", "alpha").unwrap();
+    let log = prepare(&alpha, Overwrite::Nothing).unwrap();
+    let seat = alpha.finish(&log).unwrap();
+    assert_eq!(Seat::read(&places("a").state).unwrap(), Some(seat));
+    let again = begin("a", "beta");
+    assert!(matches!(again, Err(FoundingError::AlreadyNode(name)) if name == "alpha"));
+
+    let beta = begin("b", "beta").unwrap();
+    assert!(found(&beta).contains("quorum log"), "{}", found(&beta));
+    prepare(&beta, Overwrite::Everything).unwrap();
+    let register = ["disk", "pr", "register", &disk(&world, "c"), "--key", "0x1"];
+    world.run("c", &register).done();
+    assert!(found(&beta).contains("is registered"), "{}", found(&beta));
+}
+
+/// An emulated disk, as this host reaches it.
+fn disk(world: &World, host: &str) -> String {
+    format!("emu:{}?nexus={host}", world.file("emulated").display())
+}
+
+/// The example as a process.
+struct Daemon(Child);
+
+impl Daemon {
+    fn start(world: &World, host: &str, arguments: &[&str], input: &str) -> Self {
+        let folder = world.file(host);
+        let qctl = Path::new(env!("CARGO_BIN_EXE_qctl"));
+        let mut path = vec![qctl.parent().unwrap().to_owned()];
+        path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
+        let arguments = [&[folder.to_str().unwrap()], arguments].concat();
+        let mut process = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "--nocapture"])
+            .arg("library::the_example_founds_a_cluster_joins_it_and_takes_over")
+            .env(ARGUMENTS, arguments.join("\n"))
+            .env("PATH", std::env::join_paths(path).unwrap())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        writeln!(process.stdin.take().unwrap(), "{input}").unwrap();
+        Self(process)
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let _gone = self.0.kill();
+        let _ended = self.0.wait();
+    }
+}

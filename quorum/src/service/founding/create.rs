@@ -1,0 +1,120 @@
+//! Founding a cluster whose only node is this machine.
+
+use super::{FoundingError, LocalNode, LogLabel, LogOnDisk, begin_history, now_ms, refuse_node};
+use crate::service::identity::Identity;
+use crate::service::node::{Admission, Places, Seat};
+use crate::service::random;
+use quorum_core::arbitration::Mode;
+use quorum_core::change::{Change, Verb};
+use quorum_core::database::{Database, Transaction, What};
+use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
+use quorum_core::placement::Seen;
+use quorum_core::times::Profile;
+
+const FOUNDER: NodeNumber = NodeNumber(1);
+
+/// A new cluster whose settings have been checked, and that has no disk yet.
+#[derive(Debug)]
+pub struct Founding {
+    places: Places,
+    label: LogLabel,
+    mode: Mode,
+    profile: Profile,
+    node: LocalNode,
+    fingerprint: String,
+}
+
+impl Founding {
+    /// Checks the settings, draws the cluster's id, and creates this node's key if it has none.
+    ///
+    /// # Errors
+    /// When the machine is a node already, a name is not acceptable, or the key cannot be created.
+    pub fn new(
+        places: &Places,
+        name: &str,
+        mode: Mode,
+        profile: Profile,
+        node: LocalNode,
+    ) -> Result<Self, FoundingError> {
+        refuse_node(places)?;
+        let identity = Identity::open_or_make(&places.config)?;
+        let founding = Self {
+            places: places.clone(),
+            label: LogLabel {
+                cluster: name.to_owned(),
+                id: ClusterId(random::bytes().map_err(FoundingError::Random)?),
+                times: profile.times(mode),
+            },
+            mode,
+            profile,
+            node,
+            fingerprint: identity.fingerprint().to_string(),
+        };
+        founding.first_transaction("unknown")?;
+        Ok(founding)
+    }
+
+    /// What [`prepare_disk`](super::prepare_disk) writes into the log.
+    #[must_use]
+    pub const fn label(&self) -> &LogLabel {
+        &self.label
+    }
+
+    /// Makes this machine the cluster's first node. Its service takes the disk when it starts.
+    ///
+    /// # Errors
+    /// When the node's files cannot be written. The machine is not a node then.
+    pub fn finish(self, log: &LogOnDisk) -> Result<Seat, FoundingError> {
+        refuse_node(&self.places)?;
+        let transaction = self.first_transaction(&log.wwid)?;
+        let own_admission = Admission {
+            cluster: self.label.id.to_string(),
+            name: self.label.cluster,
+            node: FOUNDER.0,
+            wwid: log.wwid.clone(),
+            disk: log.disk.clone(),
+            log_bytes: log.bytes,
+            mode: self.mode.name().to_owned(),
+            profile: self.profile.name().to_owned(),
+            nodes: Vec::new(),
+        };
+        let seat = self.node.seat(own_admission, None);
+        begin_history(&self.places, &[transaction], &seat)
+            .map_err(FoundingError::state(&self.places))?;
+        Ok(seat)
+    }
+
+    /// The transaction that begins the cluster's first epoch.
+    fn first_transaction(&self, wwid: &str) -> Result<Transaction, FoundingError> {
+        let verb = Verb::CreateCluster {
+            name: self.label.cluster.clone(),
+            disk: wwid.to_owned(),
+            mode: self.mode.name().to_owned(),
+            profile: self.profile.name().to_owned(),
+            node: self.node.name.clone(),
+            fingerprint: self.fingerprint.clone(),
+            addresses: self.node.listen.iter().map(ToString::to_string).collect(),
+        };
+        let position = Position {
+            epoch: Epoch(1),
+            place: 1,
+        };
+        let judged = Change::from(verb).judge(&Database::new(), &Seen::default(), position);
+        let effects = judged.map_err(|refusal| FoundingError::Invalid(refusal.text))?;
+        let id = self.label.id;
+        Ok(Transaction {
+            cluster: id,
+            position,
+            previous: Position::START,
+            at_ms: now_ms(),
+            owner: FOUNDER,
+            who: "qctl cluster create".into(),
+            reason: "the cluster begins".into(),
+            request: None,
+            what: What::Epoch {
+                mark: u64::from_be_bytes(id.0[..8].try_into().unwrap_or_default()),
+                effects,
+            },
+        })
+    }
+}

@@ -1,0 +1,168 @@
+//! How a machine becomes a node: it founds a cluster, joins one, or recovers its own after the log was lost.
+//!
+//! | to | call |
+//! |---|---|
+//! | found | [`Founding::new`], [`prepare_disk`], [`Founding::finish`] |
+//! | join | [`join`]; or [`request_admission`] and [`LocalNode::seat`], to inspect the answer first |
+//! | recover | [`Recovery::new`], [`prepare_disk`], [`Recovery::finish`] |
+//!
+//! Each leaves a key and a [`Seat`] in the node's [`Places`], and [`Service::open`](super::node::Service::open) starts
+//! from those. Nothing here starts a service or asks a person.
+//!
+//! Invariants:
+//! * a request that cannot succeed is refused before the disk is touched;
+//! * the disk gets an *empty* log. The first transactions go into this node's copy of the database, and the first
+//!   owner writes them to the log, the same way as it restores anything else that a log is missing;
+//! * the seat is written last, so a machine that fails earlier is not a node.
+
+mod create;
+mod disk;
+mod join;
+mod recover;
+
+pub use create::Founding;
+pub use disk::{DiskError, LogLabel, LogOnDisk, Overwrite, prepare_disk};
+pub use join::{join, request_admission};
+pub use recover::Recovery;
+
+use super::comms::JoinError;
+use super::identity::IdentityError;
+use super::node::{Admission, Places, Seat};
+use super::store::Store;
+use quorum_core::database::{Database, Transaction};
+use quorum_core::update::Record;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// This machine, as the node that it is to become.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LocalNode {
+    /// Its name in the cluster.
+    pub name: String,
+    /// Where the other nodes reach it: one address for each network. It also uses the next higher port of each.
+    pub listen: Vec<SocketAddr>,
+    /// Its iSCSI initiator name, for an `iscsi://` disk.
+    pub initiator: Option<String>,
+    /// The file with its CHAP names and secrets, for an `iscsi://` disk.
+    pub chap_file: Option<PathBuf>,
+}
+
+impl LocalNode {
+    /// A node that needs no iSCSI credentials.
+    #[must_use]
+    pub const fn new(name: String, listen: Vec<SocketAddr>) -> Self {
+        Self {
+            name,
+            listen,
+            initiator: None,
+            chap_file: None,
+        }
+    }
+
+    /// Its seat in the cluster that has admitted it. `disk` is this host's name for the quorum disk, if that differs
+    /// from the name in the admission.
+    #[must_use]
+    pub fn seat(&self, admission: Admission, disk: Option<String>) -> Seat {
+        Seat {
+            cluster: admission.cluster,
+            name: admission.name,
+            node: admission.node,
+            own_name: self.name.clone(),
+            disk: disk.unwrap_or(admission.disk),
+            log_bytes: admission.log_bytes,
+            wwid: None,
+            without_disk: false,
+            returns: false,
+            mode: admission.mode,
+            profile: admission.profile,
+            listen: self.listen.clone(),
+            initiator: self.initiator.clone(),
+            chap_file: self.chap_file.clone(),
+            known: admission.nodes,
+        }
+    }
+}
+
+/// Why this machine did not become a node.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FoundingError {
+    /// It is a node of the cluster with this name, and has to leave that one first.
+    #[error("this machine belongs to the cluster {0} already")]
+    AlreadyNode(String),
+    /// A name or an address is not acceptable.
+    #[error("{0}")]
+    Invalid(String),
+    /// The node's key cannot be read or created.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// A file in the state folder cannot be read or written.
+    #[error("{}: {source}", folder.display())]
+    State {
+        /// The state folder.
+        folder: PathBuf,
+        /// What the operating system reported.
+        source: io::Error,
+    },
+    /// The operating system has no random numbers.
+    #[error(transparent)]
+    Random(io::Error),
+    /// The cluster did not admit this machine, or did not answer.
+    #[error(transparent)]
+    NotAdmitted(#[from] JoinError),
+    /// The cluster's answer to a join cannot be used.
+    #[error("the cluster's answer: {0}")]
+    BadAnswer(String),
+    /// Only a node can recover its cluster.
+    #[error("this machine belongs to no cluster")]
+    NoCluster,
+    /// A recovery needs the service stopped on every node.
+    #[error("the service of this machine runs, and a running cluster needs no recovery")]
+    ServiceRuns,
+    /// The copy of the database to recover from is missing, damaged or another cluster's.
+    #[error("{0}")]
+    UnusableCopy(String),
+    /// The copy does not fit into the first transactions of a log.
+    #[error("this copy of the database is too large for the beginning of a log")]
+    CopyTooLarge,
+}
+
+impl FoundingError {
+    fn state(places: &Places) -> impl Fn(io::Error) -> Self {
+        |source| Self::State {
+            folder: places.state.clone(),
+            source,
+        }
+    }
+}
+
+/// A machine has one seat: overwriting it would cut the machine off from its cluster.
+fn refuse_node(places: &Places) -> Result<(), FoundingError> {
+    let seat = Seat::read(&places.state).map_err(FoundingError::state(places))?;
+    seat.map_or(Ok(()), |seat| Err(FoundingError::AlreadyNode(seat.name)))
+}
+
+/// Replaces this node's copy of the database with these transactions, and then writes the seat. The old copy is set
+/// aside, not deleted.
+fn begin_history(places: &Places, transactions: &[Transaction], seat: &Seat) -> io::Result<()> {
+    let (mut store, _, _) = Store::open(&places.state, seat.id())?;
+    store.set_aside("a new log begins")?;
+    let mut database = Database::new();
+    store.replace(&database)?;
+    let mut records = Vec::new();
+    for transaction in transactions {
+        database.follow(transaction).map_err(io::Error::other)?;
+        let record = Record::of(transaction.clone());
+        records.push(record.ok_or(io::ErrorKind::InvalidData)?);
+    }
+    store.keep(&records, &database)?;
+    seat.write(&places.state)
+}
+
+fn now_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+}
