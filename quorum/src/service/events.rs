@@ -200,6 +200,12 @@ impl Journal {
         self.reader(after)
     }
 
+    /// The number of the last event; 0 before the first one.
+    #[must_use]
+    pub fn last(&self) -> u64 {
+        self.desk.state().last
+    }
+
     /// Why the last events are in memory only, while that is so.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {

@@ -4,8 +4,8 @@ use super::people::only_root;
 use super::{Service, clock, networks, secrets, view};
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{
-    GetCheck, GetConfig, GetEvents, GetMetrics, GetNetworks, GetStatus, GetWaiting, PlanDiskFails,
-    PlanNetworkFails, PlanNodeFails, SeeDisk, Waits, WatchConfig,
+    GetCheck, GetConfig, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus, GetWaiting,
+    PlanDiskFails, PlanNetworkFails, PlanNodeFails, SeeDisk, Waits, WatchConfig,
 };
 use quorum_core::change::code;
 use quorum_core::ids::Position;
@@ -20,6 +20,8 @@ impl Service {
     pub(super) fn look(&mut self, ask: Ask) {
         if ask.is::<GetStatus>() {
             self.show_status(ask);
+        } else if ask.is::<GetPulse>() {
+            self.show_pulse(ask);
         } else if ask.is::<GetConfig>() {
             ask.with(|ask, GetConfig { below }| self.show_config(ask, below));
         } else if ask.is::<WatchConfig>() {

@@ -38,6 +38,7 @@ mod opening;
 mod parts;
 mod people;
 mod prospects;
+mod pulse;
 mod quorum_disk;
 mod refusals;
 mod repeated;
@@ -58,6 +59,7 @@ pub use joining::{Admission, JoinRequest, Known, OTHER_CLUSTER, RejoinRequest};
 pub use leaving::{SetAside, forget_if_left, is_out, set_aside};
 pub use metrics::Metrics;
 pub use opening::ServeError;
+pub use pulse::{Machine, Memory, Pulse};
 pub use seat::Seat;
 pub use watches::Seen;
 
@@ -125,6 +127,8 @@ enum Letter {
     NotAlerted(String),
     /// This node has looked at itself.
     Looked(Box<Look>),
+    /// The version and the memory of this machine have been read.
+    Facts(pulse::Facts),
     /// Which services of systemd this node has: for that node, and its question.
     Had(NodeNumber, u64, Had),
     Stop,
@@ -370,6 +374,7 @@ impl Service {
                 self.journal.tell(telling::trouble(alerts::PART, why));
             }
             Letter::Looked(look) => self.looked(*look),
+            Letter::Facts(facts) => self.send_facts(&facts),
             Letter::Had(for_whom, ticket, had) => self.has_looked(for_whom, ticket, had),
             Letter::Stop => self.asked_to_stop = true,
         }

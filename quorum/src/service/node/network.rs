@@ -1,6 +1,7 @@
 //! What comes from the other nodes, and goes to them.
 
 use super::lives::Voice;
+use super::pulse::FACTS;
 use super::seat::Seat;
 use super::{Service, clock, telling};
 use crate::host::now;
@@ -66,6 +67,11 @@ impl Service {
     pub(super) fn record(&mut self, event: RecordEvent) {
         match event {
             RecordEvent::Received { from, bytes } => match Message::from_bytes(&bytes) {
+                Ok(Message::Look { ticket: FACTS }) => self.read_facts(from),
+                Ok(Message::Looked {
+                    ticket: FACTS,
+                    look,
+                }) => self.take_facts(from, &look),
                 Ok(Message::Look { ticket }) => self.look_here(from, ticket),
                 Ok(Message::Looked { ticket, look }) => self.look_came(from, ticket, &look),
                 Ok(Message::Have {

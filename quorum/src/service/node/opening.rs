@@ -236,6 +236,7 @@ impl Service {
                 admin,
                 company: Company::default(),
                 surveys: Surveys::default(),
+                gathered: super::pulse::Gathered::default(),
                 questions: Questions::default(),
                 watches: Watches::default(),
             },

@@ -52,6 +52,8 @@ pub(super) struct Callers {
     pub(super) admin: AdminServer,
     pub(super) company: Company,
     pub(super) surveys: Surveys,
+    /// The version and the memory of each machine, for the pulse.
+    pub(super) gathered: super::pulse::Gathered,
     pub(super) questions: Questions,
     pub(super) watches: Watches,
 }

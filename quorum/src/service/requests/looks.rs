@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct GetStatus {}
 
+/// Whether anything has changed, and how the machines are. It is cheap enough to ask for several times a second.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct GetPulse {}
+
 /// All networks, and how each node stands there.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct GetNetworks {}

@@ -26,7 +26,7 @@ pub use groups::{
     StartGroup, StopGroup, UnholdGroup,
 };
 pub use looks::{
-    GetCheck, GetEvents, GetMetrics, GetNetworks, GetStatus, GetWaiting, PlanDiskFails,
+    GetCheck, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus, GetWaiting, PlanDiskFails,
     PlanNetworkFails, PlanNodeFails, SeeDisk, Waits,
 };
 pub use networks::{AddNetwork, RemoveNetwork, SetNetwork};
@@ -37,7 +37,7 @@ pub use resources::{
 };
 
 use super::events::Event;
-use super::node::{Changed, Check, Metrics, Network, Plan, Seen, Status};
+use super::node::{Changed, Check, Metrics, Network, Plan, Pulse, Seen, Status};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -93,6 +93,7 @@ macro_rules! requests {
 
 requests! {
     Get    "/status"                              GetStatus        => Status;
+    Get    "/pulse"                               GetPulse         => Pulse;
     Get    "/networks"                            GetNetworks      => Vec<Network>;
     Get    "/check"                               GetCheck         => Check;
     Get    "/metrics"                             GetMetrics       => Metrics;

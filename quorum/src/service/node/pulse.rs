@@ -1,0 +1,202 @@
+//! The pulse: a small answer that tells a page whether anything has changed, and how the machines are.
+//!
+//! Its cost does not depend on the number of groups, so pages ask for it twice a second and for the status only after a
+//! change. Machines are asked for their memory and version only while somebody asks for the pulse.
+
+use super::{Letter, Service, clock};
+use crate::service::admin::Ask;
+use crate::service::events::time_text;
+use quorum_core::Instant;
+use quorum_core::ids::{Life, NodeNumber};
+use quorum_core::node::Message;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::mem::discriminant;
+use std::time::Duration;
+
+/// The ticket of a [`Message::Look`] that asks only for [`Facts`]. An earlier version answers it with its whole check,
+/// which has the version too.
+pub(super) const FACTS: u64 = u64::MAX;
+
+/// Facts are gathered at most this often.
+const GATHER_EVERY: Duration = Duration::from_secs(5);
+
+/// The longest version that is taken from another machine.
+const VERSION_BYTES_MAX: usize = 64;
+
+/// Whether anything has changed, and how the machines are.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Pulse {
+    /// The node that answers.
+    pub seen_by: String,
+    /// Its wall clock, written as events have it.
+    pub time: String,
+    /// An opaque text that changes when the database, the membership, a report of a node or the events change.
+    pub stamp: String,
+    /// The number of this node's last event.
+    pub last_event: u64,
+    /// The machines, by name.
+    pub machines: BTreeMap<String, Machine>,
+}
+
+/// A machine, as far as the status does not describe it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Machine {
+    /// The node that answers hears it now.
+    pub heard: bool,
+    /// How long it has been silent; none while it is heard, and when this start of the service has never heard it.
+    pub silent_ms: Option<u64>,
+    /// The version of its program, once it has reported that.
+    pub version: Option<String>,
+    /// Its memory, while it is heard.
+    pub memory: Option<Memory>,
+}
+
+/// The memory of a machine.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Memory {
+    /// All of it.
+    pub total_bytes: u64,
+    /// What programs can still get without swapping.
+    pub available_bytes: u64,
+}
+
+/// What a machine reports of itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Facts {
+    version: String,
+    memory: Option<Memory>,
+}
+
+/// What the machines have reported, each in which start of its service.
+#[derive(Debug, Default)]
+pub(super) struct Gathered {
+    facts: BTreeMap<NodeNumber, (Option<Life>, Facts)>,
+    again_at: Instant,
+    /// The nodes that wait for this machine's facts, which are being read.
+    askers: Vec<NodeNumber>,
+}
+
+impl Service {
+    pub(super) fn show_pulse(&mut self, ask: Ask) {
+        let now = clock();
+        if now.at >= self.callers.gathered.again_at {
+            self.callers.gathered.again_at = now.at + GATHER_EVERY;
+            self.gather();
+        }
+        let others: BTreeMap<_, _> = self.node.others().map(|one| (one.node, one)).collect();
+        let nodes = self.node.views().nodes.values();
+        let machines = nodes.filter(|node| !node.evicted).map(|node| {
+            let other = others.get(&node.number);
+            let heard = node.number == self.me || other.is_some_and(|other| other.heard);
+            let silent = other.filter(|other| !heard && other.life.is_some());
+            let silent = silent.map(|other| now.at.saturating_since(other.since).as_millis());
+            let facts = self.callers.gathered.facts.get(&node.number);
+            let machine = Machine {
+                heard,
+                silent_ms: silent.and_then(|ms| u64::try_from(ms).ok()),
+                version: facts.map(|(_, facts)| facts.version.clone()),
+                memory: facts.and_then(|(_, facts)| facts.memory.filter(|_| heard)),
+            };
+            (node.name.clone(), machine)
+        });
+        ask.reply.answer(Pulse {
+            seen_by: self.name_of(self.me),
+            time: time_text(now.clock.wall_ms),
+            stamp: format!("{:016x}", self.stamp(now.at)),
+            last_event: self.journal.last(),
+            machines: machines.collect(),
+        });
+    }
+
+    /// A hash of what the status is made from, except the time.
+    fn stamp(&self, now: Instant) -> u64 {
+        let mut hash = DefaultHasher::new();
+        (self.me, self.started, self.journal.last()).hash(&mut hash);
+        (self.node.copy().position(), self.troubles()).hash(&mut hash);
+        discriminant(&self.node.role(now)).hash(&mut hash);
+        self.node.lease().runs(now).hash(&mut hash);
+        for other in self.node.others() {
+            (other.node, other.heard, other.member, other.waits).hash(&mut hash);
+        }
+        for state in self.node.states().values() {
+            (state.life, state.number).hash(&mut hash);
+        }
+        hash.finish()
+    }
+
+    /// Asks the members for their facts. An earlier version reads its disk for each answer, so it is asked only once.
+    fn gather(&mut self) {
+        let known = &self.callers.gathered.facts;
+        let asked = self.node.others().filter(|other| {
+            let is_final = |(life, facts): &(Option<Life>, Facts)| {
+                *life == other.life && facts.memory.is_none()
+            };
+            other.heard && !known.get(&other.node).is_some_and(is_final)
+        });
+        let asked: Vec<NodeNumber> = asked.map(|other| other.node).collect();
+        self.send(&asked, &Message::Look { ticket: FACTS });
+        self.read_facts(self.me);
+    }
+
+    /// Reads this machine's facts for that node, on a thread of their own.
+    pub(super) fn read_facts(&mut self, asker: NodeNumber) {
+        let askers = &mut self.callers.gathered.askers;
+        let is_reading = !askers.is_empty();
+        if !askers.contains(&asker) {
+            askers.push(asker);
+        }
+        if is_reading {
+            return;
+        }
+        let letters = self.letters.clone();
+        let read = move || {
+            let meminfo = std::fs::read_to_string("/proc/meminfo");
+            let _ended = letters.send(Letter::Facts(Facts {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                memory: meminfo.ok().and_then(|text| memory(&text)),
+            }));
+        };
+        let thread = std::thread::Builder::new().name("facts".into()).spawn(read);
+        if thread.is_err() {
+            askers.clear();
+        }
+    }
+
+    /// This machine's facts have been read.
+    pub(super) fn send_facts(&mut self, facts: &Facts) {
+        let look = serde_json::to_vec(facts).unwrap_or_default();
+        self.take_facts(self.me, &look);
+        let mut askers = std::mem::take(&mut self.callers.gathered.askers);
+        askers.retain(|asker| *asker != self.me);
+        let ticket = FACTS;
+        self.send(&askers, &Message::Looked { ticket, look });
+    }
+
+    /// A machine has reported its facts.
+    pub(super) fn take_facts(&mut self, from: NodeNumber, bytes: &[u8]) {
+        let facts = serde_json::from_slice::<Facts>(bytes).ok();
+        if let Some(facts) = facts.filter(|facts| facts.version.len() <= VERSION_BYTES_MAX) {
+            let other = self.node.others().find(|other| other.node == from);
+            let life = other.and_then(|other| other.life);
+            self.callers.gathered.facts.insert(from, (life, facts));
+        }
+    }
+}
+
+fn memory(meminfo: &str) -> Option<Memory> {
+    let bytes = |name: &str| {
+        let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
+        let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
+        kib.checked_mul(1024)
+    };
+    Some(Memory {
+        total_bytes: bytes("MemTotal:")?,
+        available_bytes: bytes("MemAvailable:")?,
+    })
+}
