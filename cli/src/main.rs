@@ -121,6 +121,8 @@ enum Command {
     Why(cluster::why::Args),
     /// What would happen
     Plan(cluster::plan::Args),
+    /// Show the cluster in a browser, and start, stop and move groups there
+    Console(cluster::console::Args),
     /// Be a node of the cluster: what systemd runs
     Serve(cluster::Serve),
     /// Agents for Pacemaker: fence nodes off a shared disk, keep a quorum disk
@@ -158,6 +160,7 @@ impl Command {
             Self::Events(args) => args.run(context),
             Self::Why(args) => args.run(context),
             Self::Plan(args) => args.run(context),
+            Self::Console(args) => args.run(context),
             Self::Serve(args) => args.run(context),
             Self::Pacemaker(args) => args.run(context),
             Self::Bench(args) => args.run(context),

@@ -22,6 +22,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     schema!("cluster-change"),
     schema!("cluster-check"),
     schema!("cluster-config"),
+    schema!("cluster-console"),
     schema!("cluster-create"),
     schema!("cluster-disk"),
     schema!("cluster-event"),

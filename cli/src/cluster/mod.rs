@@ -17,6 +17,7 @@
 //! | [`parts`], [`slips`] | what a new group is made of, and what was meant by a command that starts nowhere |
 //! | [`times`] | spans and hours as people type them |
 //! | [`status`], [`events`], [`watch`], [`why`], [`plan`] | what is looked at |
+//! | [`console`] | the page in a browser |
 //! | [`advice`] | what to do about what is wrong |
 //!
 //! Every verb but `serve`, `create` and `join` asks the service of its own node over a Unix socket, and prints what that
@@ -27,6 +28,7 @@ mod advice;
 mod change;
 mod check;
 pub(crate) mod config;
+pub(crate) mod console;
 mod create;
 mod disk;
 pub(crate) mod events;

@@ -9,6 +9,7 @@ mod another_disk;
 mod bad_input;
 mod changing;
 mod checking;
+mod console;
 mod failing;
 #[path = "../common/folder.rs"]
 mod folder;

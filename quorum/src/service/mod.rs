@@ -8,6 +8,7 @@
 //! | [`comms`] | heartbeats and records between the nodes |
 //! | [`requests`] | all that can be asked of a node's service |
 //! | [`admin`] | HTTP and JSON on a Unix socket, and its client |
+//! | [`console`] | the page for a browser, and the loopback server of `qctl console` |
 //! | [`store`] | this node's own copy of the database |
 //! | [`events`] | the journal of what has happened |
 //!
@@ -15,6 +16,7 @@
 
 pub mod admin;
 pub mod comms;
+pub mod console;
 pub mod disk;
 pub mod events;
 mod files;

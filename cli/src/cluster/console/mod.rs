@@ -1,0 +1,115 @@
+//! `qctl console`: the page, on the loopback of the computer where it is typed.
+
+mod browser;
+
+use super::host::Host;
+use crate::Context;
+use crate::exit::{Exit, Failure};
+use crate::output::{Report, STRONG};
+use browser::Opened;
+use nix::sys::signal::{SigSet, Signal};
+use quorum::service::console::{Gateway, GatewaySettings, LINK_LIFE};
+use serde_json::{Value, json};
+use std::io::{self, BufRead, IsTerminal, Write};
+use std::sync::mpsc::{self, SyncSender};
+use std::time::Duration;
+
+/// The pause between two looks at whether the node still answers.
+const TURN: Duration = Duration::from_millis(500);
+
+/// `qctl console`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Prints a link that admits one browser, and serves the page on 127.0.0.1 until
+^C. Enter prints another link. The page may do what you may do with qctl.
+
+Examples:
+  qctl console                      on a machine of the cluster
+  qctl console --read-only          for a wall display")]
+pub(crate) struct Args {
+    /// The port on 127.0.0.1; a free one without it
+    #[arg(long, value_name = "PORT")]
+    port: Option<u16>,
+    /// Refuse every change
+    #[arg(long)]
+    read_only: bool,
+    /// Only print the link, and start no browser
+    #[arg(long)]
+    no_open: bool,
+    #[command(flatten)]
+    host: Host,
+}
+
+impl Args {
+    /// Serves the page until a signal ends the program.
+    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        self.host.status()?;
+        let mut settings = GatewaySettings::default();
+        settings.port = self.port.unwrap_or(0);
+        settings.socket = self.host.places().socket();
+        settings.read_only = self.read_only;
+        let gateway = Gateway::start(settings).map_err(|why| {
+            let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+            let message = format!("cannot listen at 127.0.0.1{port}: {why}");
+            Failure::new(Exit::CannotOpen, message, "name another --port, or none")
+        })?;
+        context.output.event(&Link(link(&gateway)?))?;
+        let mut opened = None;
+        if io::stdout().is_terminal() && !context.output.is_json() {
+            if !self.no_open {
+                opened = Opened::show(&link(&gateway)?);
+            }
+            let keys = "the link works once; Enter prints another one, ^C ends the console";
+            context.output.message(keys);
+        }
+        // This end stays open, so the end of the input does not end the waits below.
+        let (enter, entered) = mpsc::sync_channel(0);
+        let of_reader = enter.clone();
+        std::thread::spawn(move || read_lines(&of_reader));
+        loop {
+            if entered.recv_timeout(TURN).is_ok() {
+                context.output.event(&Link(link(&gateway)?))?;
+            }
+            if gateway.is_watched() {
+                drop(opened.take());
+            }
+        }
+    }
+}
+
+fn link(gateway: &Gateway) -> Result<String, Failure> {
+    gateway.link().map_err(|why| {
+        let message = format!("cannot make a link: {why}");
+        Failure::new(Exit::CannotOpen, message, "run the same command again")
+    })
+}
+
+/// Reports each line on standard input, until that ends.
+fn read_lines(enter: &SyncSender<()>) {
+    // In the background of a shell a read now fails, where it would stop the whole program.
+    let _unblocked = SigSet::from_iter([Signal::SIGTTIN]).thread_block();
+    loop {
+        match io::stdin().lock().skip_until(b'\n') {
+            Ok(0) => return,
+            Ok(_) if enter.send(()).is_err() => return,
+            Ok(_) => {}
+            Err(_) => std::thread::sleep(TURN),
+        }
+    }
+}
+
+struct Link(String);
+
+impl Report for Link {
+    fn schema(&self) -> &'static str {
+        "cluster-console"
+    }
+
+    fn json(&self) -> Value {
+        json!({ "link": self.0, "expires_in_s": LINK_LIFE.as_secs() })
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        writeln!(page, "{STRONG}{}{STRONG:#}", self.0)
+    }
+}

@@ -1,0 +1,157 @@
+//! `qctl console` as an HTTP server: whom it admits, and what it passes on. `.ci/console-lab` drives the page itself.
+
+use crate::world::{Watch, World, until};
+use serde_json::{Value, json};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+const JSON: &str = "Content-Type: application/json\r\n";
+
+struct Console {
+    _process: Watch,
+    address: String,
+    once: String,
+    session: String,
+}
+
+impl Console {
+    fn start(world: &World, options: &[&str]) -> Self {
+        let mut process = world.watch("a", &[&["console"], options].concat());
+        let link = process.next()["link"].as_str().unwrap().to_owned();
+        let (address, once) = link["http://".len()..].split_once("/#once=").unwrap();
+        Self {
+            _process: process,
+            address: address.to_owned(),
+            once: once.to_owned(),
+            session: String::new(),
+        }
+    }
+
+    fn enter(&mut self) -> u16 {
+        let (status, answer) = self.post("/console/enter", &json!({ "link": self.once }));
+        if let Some(session) = answer["session"].as_str() {
+            session.clone_into(&mut self.session);
+        }
+        status
+    }
+
+    /// The status of the answer, and all of its text.
+    fn send(&self, line: &str, host: &str, headers: &str, body: &str) -> (u16, String) {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        let session = &self.session;
+        let request = format!(
+            "{line} HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {session}\r\nConnection: close\r\n{headers}\r\n{body}"
+        );
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        (answer[9..12].parse().unwrap(), answer)
+    }
+
+    fn ask(&self, line: &str, headers: &str, body: &str) -> (u16, Value) {
+        let headers = format!("{headers}Content-Length: {}\r\n", body.len());
+        let (status, answer) = self.send(line, &self.address, &headers, body);
+        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
+        (status, serde_json::from_str(body).unwrap())
+    }
+
+    fn get(&self, path: &str) -> (u16, Value) {
+        self.ask(&format!("GET {path}"), "", "")
+    }
+
+    fn post(&self, path: &str, body: &Value) -> (u16, Value) {
+        self.ask(&format!("POST {path}"), JSON, &body.to_string())
+    }
+}
+
+#[test]
+fn a_link_admits_one_browser_and_other_sites_are_refused() {
+    let world = World::cluster(&["a"]);
+    world.create_witness("a", "web").done();
+    let mut console = Console::start(&world, &[]);
+    let own = console.address.clone();
+    let (status, page) = console.send("GET /", &own, "", "");
+    assert_eq!(status, 200);
+    assert!(page.contains("content-security-policy: default-src 'none'"));
+    assert_eq!(console.get("/v1/status").0, 401);
+    assert_eq!(
+        console.post("/console/enter", &json!({ "link": "x" })).0,
+        401
+    );
+    assert_eq!((console.enter(), console.enter()), (200, 401));
+    assert_eq!(console.get("/v1/status").1["cluster"], "alpha");
+
+    for line in ["GET /", "GET /v1/status"] {
+        for host in ["rebound.example", "127.0.0.1.example:80", ""] {
+            assert_eq!(console.send(line, host, "", "").0, 403, "{host}");
+        }
+    }
+    let stop = "POST /v1/groups/web/stop";
+    for header in [
+        "Origin: http://other.example",
+        "Origin: http://127.0.0.1:1",
+        "Origin: null",
+        "Sec-Fetch-Site: same-site",
+    ] {
+        let headers = format!("{JSON}{header}\r\n");
+        assert_eq!(console.ask(stop, &headers, "{}").0, 403, "{header}");
+    }
+    let form = "Content-Type: text/plain\r\n";
+    assert_eq!(console.ask(stop, form, "{}").0, 415);
+    // None of these bytes is sent: the refusal does not wait for them.
+    let huge = format!("{JSON}Content-Length: 100000000\r\n");
+    assert_eq!(console.send(stop, &own, &huge, "").0, 413);
+    for path in [
+        "/v1/groups/new",
+        "/v1/groups//start",
+        "/v1/groups/web%2Fdelete/stop",
+        "/v1/groups/web/delete",
+        "/v1/cluster/invite",
+        "/groups/web/stop",
+    ] {
+        assert_eq!(console.post(path, &json!({})).0, 404, "{path}");
+    }
+
+    let mut viewer = Console::start(&world, &["--read-only"]);
+    assert_eq!(viewer.enter(), 200);
+    assert_eq!(viewer.get("/v1/whoami").1["may"], "look");
+    assert_eq!(viewer.post("/v1/groups/web/stop", &json!({})).0, 403);
+    assert_eq!(viewer.get("/v1/status").1["groups"][0]["state"], "online");
+
+    let from_page = format!("{JSON}Origin: http://{own}\r\n");
+    assert_eq!(console.ask(stop, &from_page, "{}").1["changed"], true);
+    assert_eq!(viewer.get("/v1/status").1["groups"][0]["state"], "stopped");
+    assert_eq!(console.post("/v1/logout", &json!({})).0, 200);
+    assert_eq!(console.get("/v1/status").0, 401);
+}
+
+#[test]
+fn the_pulse_changes_with_the_cluster_and_describes_its_machines() {
+    let world = World::cluster(&["a", "b"]);
+    let mut console = Console::start(&world, &[]);
+    assert_eq!(console.enter(), 200);
+    let pulse = || console.get("/v1/pulse").1;
+    let b = until("b reports its memory", || {
+        Some(pulse()["machines"]["b"].take()).filter(|b| b["memory"].is_object())
+    });
+    assert_eq!(b["version"], env!("CARGO_PKG_VERSION"));
+    assert!(b["memory"]["total_bytes"].as_u64() > b["memory"]["available_bytes"].as_u64());
+    let quiet = until("the stamp stands still", || {
+        Some(pulse()).filter(|first| first["stamp"] == pulse()["stamp"])
+    });
+    world.create_witness("a", "web").done();
+    let later = pulse();
+    assert_ne!(later["stamp"], quiet["stamp"]);
+    assert!(later["last_event"].as_u64() > quiet["last_event"].as_u64());
+
+    world.kill_host("b");
+    let b = until("b is silent", || {
+        Some(pulse()["machines"]["b"].take()).filter(|b| b["heard"] == false)
+    });
+    assert!(b["silent_ms"].is_u64() && b["memory"].is_null(), "{b}");
+    world.kill_host("a");
+    until("the console reports that no service answers", || {
+        let (status, answer) = console.get("/v1/pulse");
+        (status == 502 && answer["error"]["outcome"] == "none").then_some(())
+    });
+}

@@ -1,0 +1,346 @@
+//! The loopback server of `qctl console`: it serves the page, and passes the page's requests to one node's socket.
+
+use super::guard::{self, Refusal, header, refusal};
+use super::sessions::Sessions;
+use super::{HEADERS, asset};
+use crate::host::now;
+use crate::service::admin::{Outcome, Problem};
+use crate::service::runtime;
+use http_body_util::{BodyExt, Either, Full, Limited};
+use hyper::body::{Body, Bytes, Incoming};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use quorum_core::Instant;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::convert::Infallible;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::sync::{Semaphore, oneshot};
+
+/// The longest body of a request. The page sends a name and a reason.
+const BODY_BYTES_MAX: usize = 16 * 1024;
+
+/// The longest head of a request. Other programs on the loopback may have left cookies in the browser.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+
+/// The head of a request, and then its body, must arrive within this time. An idle connection is closed after it.
+const ARRIVAL_MAX: Duration = Duration::from_secs(10);
+
+/// Further connections wait in the socket's queue. A browser opens six.
+const CONNECTIONS_MAX: usize = 256;
+
+/// The pause after a connection could not be accepted.
+const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+
+/// No request of the page takes longer, unless its node has died. A browser that hangs up ends it earlier.
+const ANSWER_MAX: Duration = Duration::from_secs(120);
+
+/// A page counts as open for this long after its last request.
+const WATCHED_FOR: Duration = Duration::from_secs(10);
+
+/// The header in which a client names how long it waits.
+const WITHIN: &str = "qctl-within-ms";
+
+/// The exit codes of `qctl` for a service that does not run, and for an outcome that is not known.
+const NOT_READY: u8 = 2;
+const UNKNOWN: u8 = 112;
+
+type Answer = Response<Either<Full<Bytes>, Incoming>>;
+
+/// How a gateway starts.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct GatewaySettings {
+    /// The port on 127.0.0.1; 0 takes a free one.
+    pub port: u16,
+    /// The socket of the node's service.
+    pub socket: PathBuf,
+    /// Every change is refused.
+    pub read_only: bool,
+}
+
+/// Serves the page on the loopback until it is dropped.
+#[derive(Debug)]
+pub struct Gateway {
+    desk: Arc<Desk>,
+    address: SocketAddr,
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug)]
+struct Desk {
+    read_only: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    socket: PathBuf,
+    sessions: Sessions,
+    last_request: Option<Instant>,
+}
+
+impl Gateway {
+    /// Listens on 127.0.0.1.
+    ///
+    /// # Errors
+    /// When the port is taken, or the OS has no thread to give.
+    pub fn start(settings: GatewaySettings) -> io::Result<Self> {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, settings.port))?;
+        listener.set_nonblocking(true)?;
+        let address = listener.local_addr()?;
+        let desk = Arc::new(Desk {
+            read_only: settings.read_only,
+            state: Mutex::new(State {
+                socket: settings.socket,
+                sessions: Sessions::default(),
+                last_request: None,
+            }),
+        });
+        let (stop, stopped) = oneshot::channel::<()>();
+        let of_thread = desk.clone();
+        let thread = runtime::thread("qctl-console", move || async move {
+            // A runtime accepts every listener that is bound and non-blocking.
+            let Ok(listener) = TcpListener::from_std(listener) else {
+                return;
+            };
+            tokio::select! {
+                () = accept(&listener, &of_thread) => {}
+                _dropped = stopped => {}
+            }
+        })?;
+        Ok(Self {
+            desk,
+            address,
+            stop: Some(stop),
+            thread: Some(thread),
+        })
+    }
+
+    /// A new link that admits one browser, within [`LINK_LIFE`](super::LINK_LIFE). Its secret is in the fragment, so a
+    /// program that only fetches a preview neither sends it nor uses it up.
+    ///
+    /// # Errors
+    /// When the OS has no random numbers.
+    pub fn link(&self) -> io::Result<String> {
+        let secret = self.desk.state().sessions.link(now())?;
+        Ok(format!("http://{}/#once={secret}", self.address))
+    }
+
+    /// Passes further requests to the service behind this socket.
+    pub fn switch_to(&self, socket: &Path) {
+        socket.clone_into(&mut self.desk.state().socket);
+    }
+
+    /// Has a page asked for something in the last few seconds?
+    #[must_use]
+    pub fn is_watched(&self) -> bool {
+        let last = self.desk.state().last_request;
+        last.is_some_and(|last| now() < last + WATCHED_FOR)
+    }
+}
+
+impl Drop for Gateway {
+    fn drop(&mut self) {
+        self.stop = None;
+        if let Some(thread) = self.thread.take() {
+            // A panic of the thread has been printed already.
+            drop(thread.join());
+        }
+    }
+}
+
+async fn accept(listener: &TcpListener, desk: &Arc<Desk>) {
+    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    // The semaphore is never closed.
+    while let Ok(place) = room.clone().acquire_owned().await {
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_AGAIN).await;
+            continue;
+        };
+        let desk = desk.clone();
+        tokio::spawn(async move {
+            serve(&desk, stream).await;
+            drop(place);
+        });
+    }
+}
+
+async fn serve(desk: &Desk, stream: TcpStream) {
+    // Without it answers are only slower.
+    drop(stream.set_nodelay(true));
+    let service = service_fn(move |request| async move {
+        let answer = desk.answer(request).await;
+        let mut answer =
+            answer.unwrap_or_else(|(status, error)| document(status, &json!({ "error": error })));
+        for (name, value) in HEADERS {
+            let value = HeaderValue::from_static(value);
+            answer.headers_mut().insert(name, value);
+        }
+        Ok::<_, Infallible>(answer)
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(ARRIVAL_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    // A browser may hang up at any time.
+    drop(connection.await);
+}
+
+impl Desk {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn answer(&self, request: Request<Incoming>) -> Result<Answer, Refusal> {
+        let (head, body) = request.into_parts();
+        let host = guard::host(&head.headers)?;
+        if let Some(file) = asset(head.uri.path()).filter(|_| head.method == Method::GET) {
+            let bytes = Bytes::from_static(file.bytes);
+            return Ok(whole(StatusCode::OK, file.content_type, bytes));
+        }
+        guard::origin(&head.method, &head.headers, host)?;
+        let body = read(body).await?;
+        let route = (head.method.as_str(), head.uri.path());
+        if route == ("POST", "/console/enter") {
+            return Ok(self.enter(&body));
+        }
+        let session = header(&head.headers, "authorization");
+        let session = session.and_then(|value| value.strip_prefix("Bearer "));
+        let Some(session) = session.filter(|session| self.state().sessions.knows(session)) else {
+            return Ok(locked("this browser has not opened a link of this console"));
+        };
+        self.state().last_request = Some(now());
+        match route {
+            ("GET", "/v1/whoami") => self.whoami().await,
+            ("POST", "/v1/logout") => {
+                self.state().sessions.end(session);
+                Ok(document(StatusCode::OK, &json!({})))
+            }
+            (_, path) => {
+                // Every version of the service answers the paths without a version.
+                let path = path.strip_prefix("/v1").unwrap_or_default();
+                guard::offered(&head.method, path, self.read_only)?;
+                let query = head.uri.query().map(|query| format!("?{query}"));
+                let target = format!("{path}{}", query.unwrap_or_default());
+                let within = header(&head.headers, WITHIN);
+                let answer = self.pass_on(&head.method, &target, within, body).await?;
+                Ok(answer.map(Either::Right))
+            }
+        }
+    }
+
+    fn enter(&self, body: &[u8]) -> Answer {
+        #[derive(Deserialize)]
+        struct Enter {
+            link: String,
+        }
+        let link = serde_json::from_slice(body).ok();
+        match link.and_then(|Enter { link }| self.state().sessions.enter(now(), &link)) {
+            Some(session) => document(StatusCode::OK, &json!({ "session": session })),
+            None => locked("this link has been used already, or has expired"),
+        }
+    }
+
+    /// Who the node takes this console for. An earlier version does not say, and judges each change when it comes.
+    async fn whoami(&self) -> Result<Answer, Refusal> {
+        let answer = self.pass_on(&Method::GET, "/v1/whoami", None, Bytes::new());
+        let (head, body) = answer.await?.into_parts();
+        let body = read(body).await.ok().filter(|_| head.status.is_success());
+        let known = body.and_then(|body| serde_json::from_slice(&body).ok());
+        let mut who = known
+            .filter(Value::is_object)
+            .unwrap_or_else(|| json!({ "name": null, "may": "operate", "groups": null }));
+        if self.read_only {
+            who["may"] = "look".into();
+        }
+        Ok(document(StatusCode::OK, &who))
+    }
+
+    /// Sends one request to the node, once: a change whose answer is lost may have been made.
+    async fn pass_on(
+        &self,
+        method: &Method,
+        target: &str,
+        within: Option<&str>,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, Refusal> {
+        let failed = |code, outcome, message: &str, next: &str| {
+            let mut problem = Problem::new(code, message, next);
+            problem.outcome = outcome;
+            (StatusCode::BAD_GATEWAY, problem)
+        };
+        let socket = self.state().socket.clone();
+        let stream = UnixStream::connect(socket).await.map_err(|_unreached| {
+            let message = "the cluster service does not answer";
+            failed(NOT_READY, Outcome::None, message, "qctl cluster start")
+        })?;
+        let mut request = Request::builder().method(method).uri(target);
+        if let Some(within) = within {
+            request = request.header(WITHIN, within);
+        }
+        let request = request
+            .header("host", "qctl")
+            .header(CONTENT_TYPE, "application/json")
+            .body(Full::new(body));
+        let exchange = async {
+            let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
+            let (mut sender, connection) = handshake.await.ok()?;
+            // Its end shows in the answer.
+            drop(tokio::spawn(connection));
+            sender.send_request(request.ok()?).await.ok()
+        };
+        let answer = tokio::time::timeout(ANSWER_MAX, exchange).await;
+        answer.ok().flatten().ok_or_else(|| {
+            let message = "the connection to the machine ended before it answered";
+            failed(UNKNOWN, Outcome::Unknown, message, "qctl status")
+        })
+    }
+}
+
+/// A whole body. One that announces too many bytes is refused before any of them is read.
+async fn read(body: Incoming) -> Result<Bytes, Refusal> {
+    let too_long = || {
+        let message = format!("a request to the console has at most {BODY_BYTES_MAX} bytes");
+        refusal(StatusCode::PAYLOAD_TOO_LARGE, &message, "send less")
+    };
+    if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
+        return Err(too_long());
+    }
+    let body = tokio::time::timeout(ARRIVAL_MAX, Limited::new(body, BODY_BYTES_MAX).collect());
+    let body = body.await.map_err(|_elapsed| {
+        let message = "the request did not arrive in time";
+        refusal(StatusCode::REQUEST_TIMEOUT, message, "send it again")
+    })?;
+    Ok(body.map_err(|_long| too_long())?.to_bytes())
+}
+
+/// The answer without a session. `login` tells the page that no token form would help.
+fn locked(message: &str) -> Answer {
+    let next = "press Enter where qctl console runs, and open the new link";
+    let (status, error) = refusal(StatusCode::UNAUTHORIZED, message, next);
+    document(status, &json!({ "error": error, "login": "link" }))
+}
+
+fn document(status: StatusCode, document: &Value) -> Answer {
+    whole(status, "application/json", document.to_string().into())
+}
+
+fn whole(status: StatusCode, content_type: &'static str, bytes: Bytes) -> Answer {
+    let mut answer = Response::new(Either::Left(Full::new(bytes)));
+    *answer.status_mut() = status;
+    let content_type = HeaderValue::from_static(content_type);
+    answer.headers_mut().insert(CONTENT_TYPE, content_type);
+    answer
+}

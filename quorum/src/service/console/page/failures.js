@@ -1,0 +1,49 @@
+// What the next failure would do, by the planner that would handle it.
+
+import { button, byId, fill, h } from './dom.js';
+import { picture } from './feed.js';
+import { clip, names, span, verb } from './words.js';
+
+const SHOWN_MAX = 6;
+let showsAll = false;
+
+const isHarmful = (plan) => plan.fates.some((fate) => !fate.to);
+
+export function showFailures() {
+  const { plans, isPlanning } = picture;
+  // Of a long list the failures that would stop something come first.
+  const sorted = plans.length > SHOWN_MAX ? plans.toSorted((a, b) => isHarmful(b) - isHarmful(a)) : plans;
+  const toggle = () => {
+    showsAll = !showsAll;
+    showFailures();
+  };
+  byId('failure-list').ariaBusy = String(isPlanning);
+  fill(byId('failure-list'),
+    plans.length ? h('dl', {}, (showsAll ? sorted : sorted.slice(0, SHOWN_MAX)).map(row)) : h('p', { class: 'faint' }, 'Computing…'),
+    plans.length > SHOWN_MAX && button(showsAll ? 'Show fewer' : `Show all ${plans.length}`, toggle, { 'data-key': 'more' }));
+}
+
+function row(plan) {
+  const disk = picture.status.disks?.list.length > 1 ? 'too many quorum disks fail' : 'the quorum disk fails';
+  const what = { node: `${plan.name} fails`, network: `network ${plan.name} fails`, disk }[plan.kind];
+  return h('div', { class: isHarmful(plan) ? 'warn' : 'good', 'data-key': plan.path },
+    h('dt', { class: 'marked' }, `If ${what}`),
+    h('dd', {}, plan.fates.length ? outcomes(plan.fates) : h('span', { class: 'faint' }, unharmed(plan))));
+}
+
+const unharmed = (plan) => (plan.kind === 'disk' ? 'groups keep running; nothing new starts' : 'no group is affected');
+
+function outcomes(fates) {
+  const namesOf = (some) => names(some.map((fate) => fate.group));
+  const stopped = Map.groupBy(fates.filter((fate) => !fate.to), (fate) => fate.why);
+  const moved = Map.groupBy(fates.filter((fate) => fate.to), (fate) => fate.to);
+  const stops = [...stopped].map(([why, some]) =>
+    h('p', { class: 'toned' }, `${namesOf(some)} ${verb(some, 'stops', 'stop')}`, why && `: ${verb(some, 'it', 'each')} ${clip(why, 160)}`));
+  const moves = [...moved].map(([to, some]) => {
+    const after = Math.max(...some.map((fate) => fate.after_ms ?? 0));
+    return h('p', {}, `${namesOf(some)} ${verb(some, 'starts', 'start')} on ${to}`,
+      after > 0 && h('span', { class: 'faint' }, ` after about ${span(after).replace(' ', '\u00a0')}`));
+  });
+  const lines = [...stops, ...moves];
+  return lines.length > 4 ? [...lines.slice(0, 3), h('p', { class: 'faint' }, `${fates.length} groups in all`)] : lines;
+}

@@ -1,0 +1,93 @@
+// The list of groups, with its search and filters. Groups in trouble come first, and only one page of rows is built.
+
+import { actionButton } from './actions.js';
+import { button, byId, fill, h } from './dom.js';
+import { picture } from './feed.js';
+import { sinceOf, toneOf } from './standing.js';
+import { openWhy } from './why.js';
+import { clip, clock, count, sinceText } from './words.js';
+
+const PAGE = 25;
+const RANK = { bad: 0, warn: 1, good: 2, idle: 2 };
+const collator = new Intl.Collator('en', { numeric: true });
+const [search, machine, state] = ['search', 'machine-filter', 'state-filter'].map(byId);
+
+let shownMax = PAGE;
+let sorted = { status: null, groups: [] };
+
+function filterChanged() {
+  shownMax = PAGE;
+  showGroups();
+}
+for (const control of [search, machine, state]) control.addEventListener('input', filterChanged);
+
+document.addEventListener('keydown', (event) => {
+  if (event.key !== '/' || event.ctrlKey || event.metaKey || event.target.closest('input, select, dialog')) return;
+  event.preventDefault();
+  search.focus();
+});
+
+/** Shows the groups of one machine. */
+export function showOnly(node) {
+  [search.value, machine.value, state.value] = ['', node, ''];
+  filterChanged();
+  machine.focus();
+}
+
+export function showGroups() {
+  const { status } = picture;
+  if (sorted.status !== status) {
+    const order = (a, b) => RANK[toneOf(a)] - RANK[toneOf(b)] || collator.compare(a.name, b.name);
+    sorted = { status, groups: status.groups.toSorted(order) };
+  }
+  fill(machine, h('option', { value: '' }, 'Any machine'), status.nodes.map(({ name }) => h('option', { value: name, 'data-key': name }, name)));
+  const found = sorted.groups.filter(filter());
+  const all = sorted.groups.length;
+  fill(byId('group-count'), found.length === all ? String(all) : `${found.length} of ${all}`);
+  fill(byId('group-list'), found.slice(0, shownMax).map(row));
+  fill(byId('group-rest'), rest(found.length, all));
+}
+
+function filter() {
+  const [words, onNode, inState] = [search.value.trim().toLowerCase(), machine.value, state.value];
+  const hasState = { '': () => true, held: (group) => group.held, trouble: (group) => RANK[toneOf(group)] < RANK.good };
+  return (group) =>
+    group.name.toLowerCase().includes(words) &&
+    (!onNode || group.node === onNode) &&
+    (hasState[inState]?.(group) ?? group.state === inState);
+}
+
+function rest(found, all) {
+  if (!all) return h('p', { class: 'faint' }, 'There is no group yet. The first one: ', h('code', {}, 'qctl group create web -- COMMAND'));
+  if (!found) return h('p', { class: 'faint' }, 'No group matches. ', button('Show all', () => showOnly('')));
+  const more = () => {
+    shownMax += 4 * PAGE;
+    showGroups();
+  };
+  return found > shownMax && button(`Show more (${count(found - shownMax, 'group')} left)`, more, { 'data-key': 'more' });
+}
+
+function row(group) {
+  const { name } = group;
+  const tone = toneOf(group);
+  const how = group.wanted || group.state !== 'stopped' ? group.why.replace(/^is /, '') : 'stopped on purpose';
+  return h('li', { class: tone, 'data-key': name },
+    h('h3', { class: 'marked' }, name, ' ', group.held && h('span', { class: 'tag' }, 'held')),
+    h('div', {},
+      h('p', {}, h('span', { class: RANK[tone] < RANK.good && 'toned' }, clip(how, 200)), h('span', { class: 'faint' }, sinceText(sinceOf(group)))),
+      lastMove(name)),
+    h('div', { class: 'controls small' },
+      button('Why', () => openWhy({ group: name }), { 'aria-label': `Why: ${name}` }),
+      verbsOf(group).map((verb) => actionButton(verb, name))));
+}
+
+function lastMove(name) {
+  const move = picture.history.of(name).lastMove;
+  return move && h('p', { class: 'faint small' }, `moved from ${move.from} to ${move.to} at ${clock(move.at)}`, move.why && ` (${clip(move.why, 120)})`);
+}
+
+/** What can be done with a group as it stands. */
+export function verbsOf(group) {
+  const first = !group.wanted || group.state === 'failed' ? 'start' : 'move';
+  return [first, group.wanted && 'stop', group.held && !picture.status.hold ? 'unhold' : 'hold'].filter(Boolean);
+}

@@ -1,0 +1,103 @@
+// What the events of one node say about each group: its last move, the cause of that, and since when it is as it is.
+
+import { HOUR_MS, now } from './words.js';
+
+/** Events that are kept for lists and for "why". */
+export const EVENTS_MAX = 20_000;
+
+/** Who writes the log when no person does. */
+const AUTOMATIC = ['placement', 'failover'];
+
+/** How earlier versions word a change; their events have no details. */
+const OLD_CHANGE = /^\S+ \S+: (.*) \(by ([^()]*)\)(?:, which was at (\S+))?$/s;
+const ASSIGNED = /(?:goes (?:back )?(?:from (\S+) )?to|starts (?:again )?on) (\S+)$/;
+
+export class History {
+  events = [];
+  /** The moves that a failure caused, oldest first. */
+  failovers = [];
+  #groups = new Map();
+  #nodes = new Map();
+
+  get last() {
+    return this.events.at(-1)?.number ?? 0;
+  }
+
+  /**
+   * `move` is a group's last assignment, `lastMove` the last one to another machine, and `cause` the change that leads
+   * to the next. `stopMs` and `startMs` are how long it last took to stop and to start.
+   */
+  of(group) {
+    return this.#groups.get(group) ?? {};
+  }
+
+  /** When this node was last reported lost. */
+  lostAt(node) {
+    return this.#nodes.get(node);
+  }
+
+  add(events) {
+    for (const raw of events) {
+      if (raw.number <= this.last) continue;
+      const event = read(raw);
+      this.events.push(event);
+      if (event.kind === 'node-lost' || event.reason === `${event.of[0]} was lost`) this.#nodes.set(event.of[0], event.at);
+      else if (event.reason !== undefined) this.#changed(event);
+      else if (event.kind.startsWith('resource-')) this.#reported(event);
+    }
+    this.events.splice(0, this.events.length - EVENTS_MAX);
+    this.failovers = this.failovers.filter((move) => now() - move.at < 24 * HOUR_MS).slice(-EVENTS_MAX);
+  }
+
+  #entry(group) {
+    if (!this.#groups.has(group)) this.#groups.set(group, {});
+    return this.#groups.get(group);
+  }
+
+  #changed(event) {
+    const group = event.of[0];
+    const entry = this.#entry(group);
+    const [, named, to] = (!event.isPerson && ASSIGNED.exec(event.reason)) || [];
+    if (!event.isPerson) entry.changedAt = event.at;
+    if (!to) {
+      if (event.isPerson || event.by === 'failover' || event.reason.endsWith(' is released')) entry.cause = event;
+      return;
+    }
+    const lost = /^(\S+) was lost:/.exec(event.reason)?.[1];
+    const cause = event.by === 'failover' ? event : entry.cause;
+    const from = named ?? lost ?? entry.move?.to;
+    if (named && cause && event.at - cause.at < HOUR_MS) entry.stopMs = event.at - cause.at;
+    entry.move = { group, at: event.at, from, to, cause, why: whyOf(cause, group) };
+    if (from && from !== to) entry.lastMove = entry.move;
+    entry.cause = undefined;
+    entry.isStarting = true;
+    if (cause?.by === 'failover' && from !== to) this.failovers.push(entry.move);
+  }
+
+  /** Only the node that runs a resource has these events. */
+  #reported(event) {
+    const entry = this.#entry(event.of[1]);
+    entry.changedAt = event.at;
+    if (event.kind !== 'resource-online') entry.isStarting = false;
+    else if (entry.isStarting && event.of[2] === entry.move.to) entry.startMs = event.at - entry.move.at;
+  }
+}
+
+function read(raw) {
+  const event = { of: [], details: {}, ...raw, at: Date.parse(raw.time) };
+  const [, reason, by, madeAt] = (raw.kind === 'change' && OLD_CHANGE.exec(raw.text)) || [];
+  event.by = event.details.by ?? by;
+  event.reason = event.details.reason ?? reason;
+  event.isPerson = event.kind === 'hold' || (Boolean(event.by) && !AUTOMATIC.includes(event.by));
+  // A node that was away learns late what the others have done.
+  event.at = Date.parse(event.details.made_at ?? madeAt) || event.at;
+  return event;
+}
+
+/** The cause of a move in a few words: "a was lost", or "anna@b: kernel update". */
+export function whyOf(cause, group) {
+  if (!cause) return undefined;
+  if (cause.isPerson) return cause.reason && !/ = |^no \w+/.test(cause.reason) ? `${cause.by}: ${cause.reason}` : `by ${cause.by}`;
+  const end = cause.reason.lastIndexOf(`: ${group} `);
+  return end > 0 ? cause.reason.slice(0, end) : cause.reason;
+}

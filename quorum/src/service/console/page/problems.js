@@ -1,0 +1,122 @@
+// What needs a person, each with one button: the NEXT of `qctl status`, in its order.
+
+import { openAction } from './actions.js';
+import { button, byId, copyButton, fill, h } from './dom.js';
+import { isStale, picture } from './feed.js';
+import { cornered, faultOf, generalProblems, isDown, isMissed, isUnderWay, mayOperate, silentSince, sinceOf } from './standing.js';
+import { openWhy } from './why.js';
+import { capital, clip, clock, count, fullStop, now, quoted, span } from './words.js';
+
+const SHOWN_MAX = 3;
+
+/** A group that is on its way needs nobody, until it has been for this long. */
+const UNDER_WAY_MAX_MS = 60_000;
+
+export function showProblems() {
+  const all = problemsOf(picture.status);
+  byId('problems').hidden = !all.length;
+  fill(byId('problem-list'), all.slice(0, SHOWN_MAX).map(card));
+  fill(byId('problem-rest'), all.length > SHOWN_MAX && `And ${count(all.length - SHOWN_MAX, 'more problem')}, marked below.`);
+}
+
+function card({ tone = 'bad', title, since, reason, command, action, why }) {
+  const primary = { class: 'primary' };
+  let next = command && copyButton('Copy command', command, primary);
+  if (why) next = button('Show why', () => openWhy(why), { ...primary, 'aria-label': `Show why: ${title}` });
+  if (action && mayOperate(action.group)) {
+    next = button(action.label, () => openAction(action.verb, action.group), { ...primary, disabled: isStale() });
+  }
+  return h('li', { class: `panel ${tone}`, 'data-key': title },
+    h('h3', { class: 'marked' }, title),
+    since && h('p', { class: 'faint small' }, `since ${clock(since)}, for ${span(Math.max(1000, now() - since))}`),
+    h('p', { class: 'output' }, fullStop(capital(clip(reason, 400)))),
+    next && h('div', { class: 'next' }, next, h('code', { class: 'faint' }, command)));
+}
+
+const lastEventAt = (...kinds) => picture.history.events.findLast((event) => kinds.includes(event.kind))?.at;
+
+function problemsOf(status) {
+  if (status.healthy) return [];
+  const general = generalProblems(status);
+  const overriding = overridingProblem(status, general);
+  if (overriding) return [overriding];
+  const missed = status.nodes.filter(isMissed);
+  const stopped = status.groups.filter((group) => group.wanted && group.state === 'stopped');
+  const ofGroups = status.groups.map(ofGroup).filter(Boolean);
+  const problems = [
+    ...general.map((problem) => ofCluster(status, problem)),
+    stopped.length && {
+      title: 'The whole cluster was stopped',
+      since: sinceOf(stopped[0]),
+      reason: `${count(stopped.length, 'group')} will run again when it is started`,
+      command: 'qctl cluster start',
+      action: { verb: 'start-cluster', label: 'Start the cluster' },
+    },
+    ...missed.map(({ name }) => ({
+      tone: 'warn',
+      title: `${name} is offline`,
+      since: silentSince(name),
+      reason: `Switch ${name} on, or run this command on it. If it is gone for good: qctl node evict ${name} --yes`,
+      command: 'qctl cluster start',
+    })),
+    ...ofGroups,
+  ].filter(Boolean);
+  // While a machine is off, that is why groups have nowhere to go.
+  if (!problems.length) return cornered(status).map(ofCornered);
+  return problems;
+}
+
+/** The problems beside which every other advice would mislead. */
+function overridingProblem(status, general) {
+  const own = status.seen_by;
+  if (!status.owner && status.nodes.some((node) => node.name === own && node.leaving)) {
+    const reason = `It shows what it knew then. Run this command on ${own}, and it takes part again`;
+    return { title: `${own} has left the cluster`, reason, command: 'qctl cluster start' };
+  }
+  if (general.some((problem) => problem.includes('this machine runs without it'))) {
+    return {
+      title: `${own} runs without the quorum disk`,
+      since: lastEventAt('quorum-disk'),
+      reason: `Bring ${status.disk.name} back. Until then LEAVE ALL OTHER MACHINES OFF`,
+      command: `qctl disk show ${quoted(status.disk.name)}`,
+    };
+  }
+  const cutOff = general.find((problem) => problem.startsWith('no network leads to this machine'));
+  const since = cutOff && lastEventAt('interface-failed');
+  return cutOff && { title: `${own} is cut off`, since, reason: cutOff, command: 'qctl network list' };
+}
+
+function ofCluster(status, problem) {
+  if (problem.startsWith('nobody owns the quorum disk')) {
+    return {
+      title: 'Nobody owns the quorum disk',
+      since: lastEventAt('suspected', 'disk-ended', 'term-ended'),
+      reason: 'Nothing starts or moves without an owner. See whether the disk responds, and who holds it',
+      command: `qctl disk show ${quoted(status.disk.name)}`,
+    };
+  }
+  const title = capital(clip(problem.split(/[:,] /)[0], 80));
+  const since = lastEventAt('quorum-disk', 'contradiction', 'trouble');
+  return { tone: 'warn', title, since, reason: problem, command: 'qctl why disk', why: { disk: true } };
+}
+
+function ofGroup(group) {
+  const { name } = group;
+  const explained = { reason: `it ${group.why}`, command: `qctl why ${name}`, why: { group: name } };
+  if (!isDown(group)) {
+    const fault = group.wanted && faultOf(group);
+    return fault && { ...explained, tone: 'warn', title: `${name}.${fault} has failed` };
+  }
+  const since = sinceOf(group);
+  if (group.state === 'stopped' || (isUnderWay(group) && !(now() - since > UNDER_WAY_MAX_MS))) return null;
+  if (group.held && !picture.status.hold) {
+    const action = { verb: 'unhold', group: name, label: 'End the hold' };
+    return { title: `${name} is down, and held`, since, reason: explained.reason, command: `qctl group unhold ${name}`, action };
+  }
+  return { ...explained, since, title: `${name} ${group.state === 'failed' ? 'has failed' : 'is down'}` };
+}
+
+function ofCornered({ name, obstacles }) {
+  const reason = Object.entries(obstacles).map(([node, why]) => `${node} ${why}`).join('; ') || 'No other machine would take it';
+  return { tone: 'warn', title: `${name} could not fail over`, reason, command: `qctl why ${name}`, why: { group: name } };
+}

@@ -1,0 +1,72 @@
+// How groups and machines stand, as several parts of the page need it.
+
+import { picture } from './feed.js';
+import { whyOf } from './history.js';
+import { now } from './words.js';
+
+export const isDown = (group) => group.wanted && group.state !== 'online';
+export const isMissed = (node) => node.state === 'offline' && !node.leaving;
+export const groupNamed = (name) => picture.status?.groups.find((group) => group.name === name);
+
+/** The name of a resource that has failed, although the rest of its group may run. */
+export const faultOf = (group) =>
+  Object.keys(group.resources).find((name) => ['failed', 'left over'].includes(group.resources[name].state));
+
+/** Is it on its way up, or to another machine? */
+export const isUnderWay = (group) =>
+  ['starting', 'stopping'].includes(group.state) || /^is about to start|until its lease is over$/.test(group.why);
+
+/** The change that has set a group on its way. */
+function causeOf(group) {
+  const { cause, move } = picture.history.of(group.name);
+  return cause ?? (move?.to === group.node && picture.history.of(group.name).isStarting ? move.cause : undefined);
+}
+
+/** Is it down only because a person has just started or moved it? */
+export const isPlanned = (group) => isUnderWay(group) && causeOf(group)?.isPerson && now() - causeOf(group).at < 60_000;
+
+export const whyUnderWay = (group) => whyOf(causeOf(group), group.name);
+
+export function toneOf(group) {
+  if (!group.wanted) return 'idle';
+  if (isDown(group)) return isPlanned(group) ? 'warn' : 'bad';
+  return faultOf(group) ? 'warn' : 'good';
+}
+
+/** When a machine was last heard, if that is known. */
+export function silentSince(name) {
+  const silent = picture.machines[name]?.silent_ms;
+  if (silent === undefined || silent === null) return picture.history.lostAt(name);
+  // Whole seconds of the first answer: the minute that is shown must not flicker.
+  const since = now() - silent;
+  if (!(Math.abs(silences.get(name) - since) < 5000)) silences.set(name, since);
+  return silences.get(name);
+}
+const silences = new Map();
+
+/** Since when a group is up, or down, if that is known. */
+export function sinceOf(group) {
+  if (isDown(group) && picture.machines[group.node]?.heard === false) return silentSince(group.node);
+  return picture.watched.get(group.name)?.since ?? picture.history.of(group.name).changedAt;
+}
+
+/** The problems of the status that are about neither one group nor one machine: the disk, the network, the database. */
+export function generalProblems(status) {
+  const specific = new Set([
+    ...status.nodes.map((node) => `${node.name} is offline`),
+    ...status.groups.flatMap((group) => [`${group.name} ${group.why}`, `${group.name} has nowhere to go`]),
+  ]);
+  return status.problems.filter((problem) => !specific.has(problem));
+}
+
+/** The groups that run, and that the status faults for having no other machine. */
+export function cornered(status) {
+  const problems = new Set(status.problems);
+  return status.groups.filter((group) => group.state === 'online' && problems.has(`${group.name} has nowhere to go`));
+}
+
+/** May the viewer change this group or, without one, machines and the whole cluster? */
+export function mayOperate(group) {
+  const { may, groups } = picture.who ?? {};
+  return ['operate', 'administer'].includes(may) && (!groups?.length || groups.includes(group));
+}

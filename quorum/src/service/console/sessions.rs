@@ -1,0 +1,70 @@
+//! Links that work once, and the sessions that browsers get for them.
+//!
+//! A session is not a cookie, because a browser sends a cookie to every port of a host, and other users of this machine
+//! may listen on the loopback too. The page keeps it in storage that belongs to its port, and sends it in a header.
+
+use crate::service::random;
+use data_encoding::BASE64URL_NOPAD;
+use quorum_core::Instant;
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+
+/// A link that nobody has opened expires after this time.
+pub const LINK_LIFE: Duration = Duration::from_secs(15 * 60);
+
+/// Beyond this many links, or sessions, the oldest one ends.
+const KEPT_MAX: usize = 64;
+
+/// Secrets are compared by their hashes, so the time of a comparison reveals nothing.
+type Hash = [u8; 32];
+
+/// The links that are still unused, and the sessions.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    links: VecDeque<(Hash, Instant)>,
+    sessions: VecDeque<Hash>,
+}
+
+impl Sessions {
+    /// The secret of a new link.
+    pub(super) fn link(&mut self, now: Instant) -> io::Result<String> {
+        let secret = secret()?;
+        keep(&mut self.links, (hash(&secret), now + LINK_LIFE));
+        Ok(secret)
+    }
+
+    /// Uses up a link, and returns the secret of a new session.
+    pub(super) fn enter(&mut self, now: Instant, link: &str) -> Option<String> {
+        let link = hash(link);
+        let place = self.links.iter().position(|(known, _)| *known == link)?;
+        self.links.remove(place).filter(|(_, end)| now < *end)?;
+        let session = secret().ok()?;
+        keep(&mut self.sessions, hash(&session));
+        Some(session)
+    }
+
+    pub(super) fn knows(&self, session: &str) -> bool {
+        self.sessions.contains(&hash(session))
+    }
+
+    pub(super) fn end(&mut self, session: &str) {
+        let session = hash(session);
+        self.sessions.retain(|known| *known != session);
+    }
+}
+
+fn secret() -> io::Result<String> {
+    Ok(BASE64URL_NOPAD.encode(&random::bytes::<24>()?))
+}
+
+fn hash(secret: &str) -> Hash {
+    random::sha256(secret.as_bytes())
+}
+
+fn keep<T>(kept: &mut VecDeque<T>, new: T) {
+    if kept.len() == KEPT_MAX {
+        kept.pop_front();
+    }
+    kept.push_back(new);
+}
