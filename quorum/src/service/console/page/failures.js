@@ -42,7 +42,7 @@ function outcomes(fates) {
   const moves = [...moved].map(([to, some]) => {
     const after = Math.max(...some.map((fate) => fate.after_ms ?? 0));
     return h('p', {}, `${namesOf(some)} ${verb(some, 'starts', 'start')} on ${to}`,
-      after > 0 && h('span', { class: 'faint' }, ` after about ${span(after).replace(' ', '\u00a0')}`));
+      after > 0 && [' ', h('time', { class: 'faint' }, `after about ${span(after)}`)]);
   });
   const lines = [...stops, ...moves];
   return lines.length > 4 ? [...lines.slice(0, 3), h('p', { class: 'faint' }, `${fates.length} groups in all`)] : lines;

@@ -14,6 +14,8 @@ const HIDDEN_PULSE_MS = 5000;
 const STATUS_AGE_MAX_MS = 15_000;
 /** After this long without an answer the picture is shown as old. */
 const STALE_MS = 3000;
+/** Times are shown to the minute, so a change within a gap of this length counts as seen. */
+const WATCHED_GAP_MAX_MS = 20_000;
 
 export const picture = {
   who: null,
@@ -86,13 +88,14 @@ const readPlans = job(3, async () => {
   [picture.plans, picture.isPlanning, plannedStatus] = [failures, false, status];
 });
 
-/** Notes when groups go up or down. After a gap in the answers nobody knows when that was. */
+/** Notes when groups go up or down. After a long gap in the answers only the events can say when that was. */
 function watch(status, asked) {
-  const isLive = asked - picture.confirmedAt < STALE_MS;
+  const gap = asked - picture.confirmedAt;
+  const when = gap < WATCHED_GAP_MAX_MS ? { since: now() } : { notBefore: picture.status ? now() - gap : 0 };
   const entries = status.groups.map((group) => {
     const how = group.state === 'online' ? `on ${group.node}` : group.wanted ? 'down' : 'stopped';
     const known = picture.watched.get(group.name);
-    return [group.name, known?.how === how ? known : { how, since: isLive ? now() : undefined }];
+    return [group.name, known?.how === how ? known : { how, ...when }];
   });
   picture.watched = new Map(entries);
 }

@@ -3,7 +3,7 @@
 import { actionButton } from './actions.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
-import { sinceOf, toneOf } from './standing.js';
+import { faultOf, sinceOf, toneOf, whatAbout } from './standing.js';
 import { openWhy } from './why.js';
 import { clip, clock, count, sinceText } from './words.js';
 
@@ -70,11 +70,11 @@ function rest(found, all) {
 function row(group) {
   const { name } = group;
   const tone = toneOf(group);
-  const how = group.wanted || group.state !== 'stopped' ? group.why.replace(/^is /, '') : 'stopped on purpose';
+  const how = group.wanted || group.state !== 'stopped' ? group.why.replace(/^is /, '').replace(/^has failed\b.*/s, () => `failed: ${whatAbout(group)}`) : 'stopped on purpose';
   return h('li', { class: tone, 'data-key': name },
     h('h3', { class: 'marked' }, name, ' ', group.held && h('span', { class: 'tag' }, 'held')),
     h('div', {},
-      h('p', {}, h('span', { class: RANK[tone] < RANK.good && 'toned' }, clip(how, 200)), h('span', { class: 'faint' }, sinceText(sinceOf(group)))),
+      h('p', {}, h('span', { class: RANK[tone] < RANK.good && 'toned' }, clip(how, 200)), ' ', h('time', { class: 'faint' }, sinceText(sinceOf(group)).trim())),
       lastMove(name)),
     h('div', { class: 'controls small' },
       button('Why', () => openWhy({ group: name }), { 'aria-label': `Why: ${name}` }),
@@ -88,6 +88,8 @@ function lastMove(name) {
 
 /** What can be done with a group as it stands. */
 export function verbsOf(group) {
-  const first = !group.wanted || group.state === 'failed' ? 'start' : 'move';
+  // Starting a group does not retry a resource that the cluster has left failed.
+  const retry = group.why.startsWith('has failed on') && faultOf(group) ? 'clear' : 'start';
+  const first = !group.wanted ? 'start' : group.state === 'failed' ? retry : 'move';
   return [first, group.wanted && 'stop', group.held && !picture.status.hold ? 'unhold' : 'hold'].filter(Boolean);
 }

@@ -1,12 +1,9 @@
 // What the events of one node say about each group: its last move, the cause of that, and since when it is as it is.
 
-import { HOUR_MS, now } from './words.js';
+import { HOUR_MS, now, smooth } from './words.js';
 
 /** Events that are kept for lists and for "why". */
 export const EVENTS_MAX = 20_000;
-
-/** Who writes the log when no person does. */
-const AUTOMATIC = ['placement', 'failover'];
 
 /** How earlier versions word a change; their events have no details. */
 const OLD_CHANGE = /^\S+ \S+: (.*) \(by ([^()]*)\)(?:, which was at (\S+))?$/s;
@@ -87,8 +84,8 @@ function read(raw) {
   const event = { of: [], details: {}, ...raw, at: Date.parse(raw.time) };
   const [, reason, by, madeAt] = (raw.kind === 'change' && OLD_CHANGE.exec(raw.text)) || [];
   event.by = event.details.by ?? by;
-  event.reason = event.details.reason ?? reason;
-  event.isPerson = event.kind === 'hold' || (Boolean(event.by) && !AUTOMATIC.includes(event.by));
+  event.reason = event.details.reason ?? reason ?? (event.by && raw.text);
+  event.isPerson = event.kind === 'hold' || Boolean(event.by?.includes('@'));
   // A node that was away learns late what the others have done.
   event.at = Date.parse(event.details.made_at ?? madeAt) || event.at;
   return event;
@@ -99,5 +96,5 @@ export function whyOf(cause, group) {
   if (!cause) return undefined;
   if (cause.isPerson) return cause.reason && !/ = |^no \w+/.test(cause.reason) ? `${cause.by}: ${cause.reason}` : `by ${cause.by}`;
   const end = cause.reason.lastIndexOf(`: ${group} `);
-  return end > 0 ? cause.reason.slice(0, end) : cause.reason;
+  return smooth(end > 0 ? cause.reason.slice(0, end) : cause.reason);
 }

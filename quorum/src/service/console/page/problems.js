@@ -3,7 +3,8 @@
 import { openAction } from './actions.js';
 import { button, byId, copyButton, fill, h } from './dom.js';
 import { isStale, picture } from './feed.js';
-import { cornered, faultOf, generalProblems, isDown, isMissed, isUnderWay, mayOperate, silentSince, sinceOf } from './standing.js';
+import { cornered, faultOf, generalProblems, isDown, isMissed, isUnderWay, mayOperate } from './standing.js';
+import { lastEventAt, silentSince, sinceOf, whatAbout } from './standing.js';
 import { openWhy } from './why.js';
 import { capital, clip, clock, count, fullStop, now, quoted, span } from './words.js';
 
@@ -27,13 +28,12 @@ function card({ tone = 'bad', title, since, reason, command, action, why }) {
     next = button(action.label, () => openAction(action.verb, action.group), { ...primary, disabled: isStale() });
   }
   return h('li', { class: `panel ${tone}`, 'data-key': title },
-    h('h3', { class: 'marked' }, title),
-    since && h('p', { class: 'faint small' }, `since ${clock(since)}, for ${span(Math.max(1000, now() - since))}`),
+    h('div', { class: 'marked' },
+      h('h3', {}, title),
+      since && h('p', { class: 'faint small' }, `since ${clock(since)}, for ${span(Math.max(1000, now() - since))}`)),
     h('p', { class: 'output' }, fullStop(capital(clip(reason, 400)))),
     next && h('div', { class: 'next' }, next, h('code', { class: 'faint' }, command)));
 }
-
-const lastEventAt = (...kinds) => picture.history.events.findLast((event) => kinds.includes(event.kind))?.at;
 
 function problemsOf(status) {
   if (status.healthy) return [];
@@ -42,7 +42,8 @@ function problemsOf(status) {
   if (overriding) return [overriding];
   const missed = status.nodes.filter(isMissed);
   const stopped = status.groups.filter((group) => group.wanted && group.state === 'stopped');
-  const ofGroups = status.groups.map(ofGroup).filter(Boolean);
+  // Without an owner, that is the one problem of all groups that wait.
+  const ofGroups = status.groups.filter((group) => status.owner || group.state !== 'waiting').map(ofGroup).filter(Boolean);
   const problems = [
     ...general.map((problem) => ofCluster(status, problem)),
     stopped.length && {
@@ -102,7 +103,7 @@ function ofCluster(status, problem) {
 
 function ofGroup(group) {
   const { name } = group;
-  const explained = { reason: `it ${group.why}`, command: `qctl why ${name}`, why: { group: name } };
+  const explained = { reason: whatAbout(group), command: `qctl why ${name}`, why: { group: name } };
   if (!isDown(group)) {
     const fault = group.wanted && faultOf(group);
     return fault && { ...explained, tone: 'warn', title: `${name}.${fault} has failed` };

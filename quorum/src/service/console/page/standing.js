@@ -2,7 +2,7 @@
 
 import { picture } from './feed.js';
 import { whyOf } from './history.js';
-import { now } from './words.js';
+import { now, smooth } from './words.js';
 
 export const isDown = (group) => group.wanted && group.state !== 'online';
 export const isMissed = (node) => node.state === 'offline' && !node.leaving;
@@ -27,6 +27,13 @@ export const isPlanned = (group) => isUnderWay(group) && causeOf(group)?.isPerso
 
 export const whyUnderWay = (group) => whyOf(causeOf(group), group.name);
 
+/** How a group stands, as a clause: "service ended with status 3, on c", or "it has nowhere to go". */
+export function whatAbout({ why }) {
+  const [, node, resource, how] = /^has failed on (\S+): (\S+) has failed: (.*)/s.exec(why) ?? [];
+  if (node) return `on ${node}, ${smooth(`${resource}: ${how}`)}`;
+  return smooth(/^has failed: (.*)/s.exec(why)?.[1] ?? `it ${why}`);
+}
+
 export function toneOf(group) {
   if (!group.wanted) return 'idle';
   if (isDown(group)) return isPlanned(group) ? 'warn' : 'bad';
@@ -44,10 +51,15 @@ export function silentSince(name) {
 }
 const silences = new Map();
 
+export const lastEventAt = (...kinds) => picture.history.events.findLast((event) => kinds.includes(event.kind))?.at;
+
 /** Since when a group is up, or down, if that is known. */
 export function sinceOf(group) {
   if (isDown(group) && picture.machines[group.node]?.heard === false) return silentSince(group.node);
-  return picture.watched.get(group.name)?.since ?? picture.history.of(group.name).changedAt;
+  const { since, notBefore = 0 } = picture.watched.get(group.name) ?? {};
+  // No event is about a group that freezes, so its last one would be misleading.
+  const logged = group.why.startsWith('stands still') ? undefined : picture.history.of(group.name).changedAt;
+  return since ?? (logged >= notBefore ? logged : undefined);
 }
 
 /** The problems of the status that are about neither one group nor one machine: the disk, the network, the database. */

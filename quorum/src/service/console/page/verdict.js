@@ -3,7 +3,7 @@
 import { byId, fill } from './dom.js';
 import { isStale, picture } from './feed.js';
 import { cornered, faultOf, generalProblems, isDown, isMissed, isPlanned, isUnderWay } from './standing.js';
-import { silentSince, sinceOf, whyUnderWay } from './standing.js';
+import { silentSince, sinceOf, whatAbout, whyUnderWay } from './standing.js';
 import { capital, clip, clock, count, fullStop, names, now, sinceText, verb } from './words.js';
 
 const namesOf = (all) => names(all.map((one) => one.name));
@@ -37,7 +37,10 @@ function judge(status) {
   const [general] = generalProblems(status);
   const missed = status.nodes.filter(isMissed);
   // Without an owner this machine cannot know what the others run.
-  if (!status.owner) return ['bad', sentence(general ?? 'nobody owns the quorum disk')];
+  if (!status.owner) {
+    const guess = down.length ? ` As far as ${status.seen_by} knows, ${namesOf(down)} ${verb(down, 'is', 'are')} down.` : '';
+    return ['bad', sentence(general ?? 'nobody owns the quorum disk') + guess];
+  }
   if (down.length) return [down.every(isPlanned) ? 'warn' : 'bad', down.length === 1 ? oneDown(down[0]) : manyDown(down, missed)];
   const faulty = status.groups.find((group) => group.wanted && faultOf(group));
   if (faulty) return ['warn', sentence(`${faulty.name} ${faulty.why}`)];
@@ -63,7 +66,7 @@ function oneDown(group) {
   const down = `${group.name} is down${sinceText(sinceOf(group))}`;
   const cause = isUnderWay(group) && group.state !== 'waiting' && whyUnderWay(group);
   if (cause) return `${down}: ${fullStop(clip(cause, 100))} ${sentence(`it ${group.why}`)}`;
-  return fullStop(`${down}: it ${clip(group.why.split('\n')[0], 120)}`);
+  return fullStop(`${down}: ${clip(whatAbout(group).split('\n')[0], 120)}`);
 }
 
 function manyDown(down, missed) {

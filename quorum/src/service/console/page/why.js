@@ -36,7 +36,7 @@ export function showWhy() {
   fill(dialog, h('div', {},
     h('h2', { id: 'why-title', tabindex: '-1' }, subject.disk ? 'The quorum disk' : name),
     group ? ofGroup(group) : h('p', { class: 'note' }, ofOther()),
-    part('How it came, as this machine knows it', events.slice(-SHOWN_MAX).map(eventLine), 'events'),
+    part(`Events, as ${picture.status.seen_by} knows them`, events.slice(-SHOWN_MAX).map(eventLine), 'events'),
     commandLine(`qctl why ${name}`),
     h('div', { class: 'buttons', 'data-key': 'buttons' },
       group && faultOf(group) && group.state === 'online' && actionButton('clear', name, plain),
@@ -53,7 +53,7 @@ function ofGroup(group) {
   return [
     h('div', { class: `note ${toneOf(group)}` }, h('p', { class: 'output' }, fullStop(`${group.name} ${group.why}`)), next && h('p', {}, next)),
     part('Resources', Object.entries(group.resources).map(resource)),
-    part('What keeps machines from it', Object.entries(group.obstacles).map(([node, why]) => h('li', {}, `${node} ${why}`))),
+    part('Machines that cannot take it', Object.entries(group.obstacles).map(([node, why]) => h('li', {}, `${node} ${why}`))),
   ];
 }
 
