@@ -220,3 +220,17 @@ pub enum Event {
     /// The machine stands still for good.
     Stopped(Stopped),
 }
+
+impl Event {
+    /// A wait that has no time left.
+    pub(super) const fn ready(holder: Option<Reservation>) -> Self {
+        let until = Instant::ZERO;
+        Self::Waiting { holder, until }
+    }
+
+    /// Could a machine that [asks first](super::Arbitration::ask_first) take the disk now? It repeats this twice in a defend interval.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        matches!(self, Self::Waiting { until, .. } if *until == Instant::ZERO)
+    }
+}

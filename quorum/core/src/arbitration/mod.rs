@@ -125,6 +125,23 @@ impl Arbitration {
         }
     }
 
+    /// For one disk of several: before each take this machine reports that it [is ready](Event::is_ready), and waits for a
+    /// [permit](Self::permit). Call it before the start. SCSI-2 has one disk.
+    pub const fn ask_first(&mut self) {
+        match &mut self.0 {
+            Machine::Persistent(machine) => machine.ask_first(),
+            Machine::Spc2(_) => {}
+        }
+    }
+
+    /// A machine that is ready may take the disk. Then drain [`Self::poll_output`].
+    pub fn permit(&mut self, now: Instant) {
+        match &mut self.0 {
+            Machine::Persistent(machine) => machine.permit(now),
+            Machine::Spc2(_) => {}
+        }
+    }
+
     /// From now on the keys of this node say whether a network leads to it: [`KeyParts::is_reached`]. SCSI-2 has no keys.
     pub const fn is_reached(&mut self, is_reached: bool) {
         match &mut self.0 {

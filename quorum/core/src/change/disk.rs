@@ -16,6 +16,10 @@ use crate::views::{DISK, DISK_SINCE, DiskPlace, Edit, NEXT_DISK, key};
 impl Judge<'_> {
     pub(super) fn want_disk(&self, disk: &DiskPlace) -> Judged {
         let cluster = &self.views().cluster;
+        if let Some(set) = &cluster.disks {
+            let known = set.place(&disk.wwid).unwrap_or(disk);
+            return self.want_disks(std::slice::from_ref(known), &[], disk);
+        }
         if cluster.disk.as_ref() == Some(&disk.wwid) {
             return Ok(self.keep_disk());
         }
@@ -24,16 +28,7 @@ impl Judge<'_> {
                  With every node stopped: qctl cluster recover --disk";
             return Err(refuse(code::REFUSED, text));
         }
-        let groups = self.views().groups.values();
-        let there = groups.filter(|group| group.is_on_quorum_disk());
-        let there: Vec<&str> = there.map(|group| group.name.as_str()).collect();
-        if !there.is_empty() {
-            let text = format!(
-                "{} is on the present quorum disk, and its files would stay behind: give it another disk first",
-                names(there)
-            );
-            return Err(refuse(code::REFUSED, text));
-        }
+        self.leaves_no_files()?;
         let mut edit = self.edit();
         write(&mut edit, "next_disk", NEXT_DISK, disk)?;
         if cluster.next_disk.as_ref() != Some(disk) {
@@ -43,6 +38,21 @@ impl Judge<'_> {
             );
         }
         Ok(edit.into_effects())
+    }
+
+    /// Refuses while groups keep their files on the quorum disk.
+    pub(super) fn leaves_no_files(&self) -> Judged<()> {
+        let groups = self.views().groups.values();
+        let there = groups.filter(|group| group.is_on_quorum_disk());
+        let there: Vec<&str> = there.map(|group| group.name.as_str()).collect();
+        if there.is_empty() {
+            return Ok(());
+        }
+        let text = format!(
+            "{} is on the present quorum disk, and its files would stay behind: give it another disk first",
+            names(there)
+        );
+        Err(refuse(code::REFUSED, text))
     }
 
     pub(super) fn keep_disk(&self) -> Vec<Effect> {

@@ -41,6 +41,11 @@ impl<'a> Judge<'a> {
             Verb::StopCluster => Ok(self.stop_cluster(true)),
             Verb::StartCluster => Ok(self.stop_cluster(false)),
             Verb::WantDisk { disk } => self.want_disk(disk),
+            Verb::WantDisks {
+                disks,
+                spares,
+                present,
+            } => self.want_disks(disks, spares, present),
             Verb::KeepDisk => Ok(self.keep_disk()),
             Verb::MoveToDisk { wwid, since } => self.move_to_disk(wwid, *since),
             Verb::HoldCluster { until_ms } => Ok(self.hold_cluster(Some(*until_ms))),

@@ -12,6 +12,7 @@
 
 mod config;
 mod disk;
+mod disk_set;
 mod groups;
 mod judge;
 mod moves;
@@ -185,6 +186,12 @@ impl Change {
         }
         if let Verb::AddResource { group, .. } | Verb::SetResource { group, .. } = &self.verb {
             judge.follows_disk(group, &after)?;
+        }
+        if let Verb::AddResource { group, .. }
+        | Verb::SetResource { group, .. }
+        | Verb::CreateGroup { group, .. } = &self.verb
+        {
+            Judge::keeps_off_the_set(group, &after)?;
         }
         Ok(effects)
     }

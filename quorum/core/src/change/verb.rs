@@ -60,6 +60,19 @@ pub enum Verb {
         #[n(1)]
         since: Position,
     },
+    /// These are to be the quorum disks: the owner takes them, writes its log there, and then changes the set.
+    #[n(90)]
+    WantDisks {
+        /// One, three or five. Each new one carries an empty log of the cluster.
+        #[n(0)]
+        disks: Vec<DiskPlace>,
+        /// The disks that stand by.
+        #[n(1)]
+        spares: Vec<DiskPlace>,
+        /// How the single quorum disk is found; without meaning once the cluster has a set.
+        #[n(2)]
+        present: DiskPlace,
+    },
     /// Somebody works on what the cluster stands on: until then its groups are neither checked, restarted nor moved.
     #[n(8)]
     HoldCluster {

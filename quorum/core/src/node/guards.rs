@@ -1,5 +1,6 @@
 //! Which guards of a node's machines are on.
 
+use crate::tenancy::custody;
 use crate::{membership, placement, update};
 
 /// All of them, but where a test shows that one is noticed.
@@ -11,4 +12,6 @@ pub struct Guards {
     pub update: update::Guards,
     /// Those of the planner.
     pub placement: placement::Guards,
+    /// Those of a set of quorum disks.
+    pub disks: custody::Guards,
 }

@@ -19,6 +19,7 @@ mod asks;
 mod boot;
 mod choosing;
 mod desk;
+mod disk_set;
 mod finding;
 mod following;
 mod guards;
@@ -174,6 +175,8 @@ struct Term {
     after_mark: bool,
     /// The log's number of its claim.
     claim: u64,
+    /// On a set of disks: the highest epoch that was claimed there.
+    above: Option<Epoch>,
 }
 
 impl Node {

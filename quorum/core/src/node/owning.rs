@@ -55,6 +55,7 @@ impl Node {
             parks: false,
             after_mark,
             claim: 0,
+            above: None,
         });
         self.wait_for_log(now);
         self.claims_again = false;
@@ -79,6 +80,19 @@ impl Node {
 
     /// The log was read: this is everything in it. It has been claimed so often, with this time.
     pub fn log_opened(&mut self, now: Now, log: Database, claim: u64) {
+        self.adopt(now, log, claim, None, true);
+    }
+
+    /// Goes on from this log. Unless it `is_final`, a later owner may go on from another one, so the copy takes nothing of it before
+    /// this node's epoch is durable.
+    pub(crate) fn adopt(
+        &mut self,
+        now: Now,
+        log: Database,
+        claim: u64,
+        above: Option<Epoch>,
+        is_final: bool,
+    ) {
         let copy = match self.desk.take() {
             Desk::Reading(copy) => copy,
             // The term in which it was asked for is over.
@@ -92,10 +106,13 @@ impl Node {
         };
         self.claims_again = false;
         if let Some(term) = &mut self.term {
-            term.claim = claim;
+            (term.claim, term.above) = (claim, above);
         }
         match Claimed::new(self.me, self.cluster, Copy::new(log), copy.clone()) {
-            Ok(claimed) => {
+            Ok(mut claimed) => {
+                if !is_final {
+                    claimed.keep(copy);
+                }
                 let until = now.at + self.times.lease;
                 self.desk = Desk::Claimed { claimed, until };
             }
@@ -142,10 +159,12 @@ impl Node {
         };
         let seen = self.membership.highest_epoch().max(newest.epoch);
         // The disk may have lost an epoch, and its claim it has not.
-        let (seen, own) = (
-            seen.before_next_of(claim),
-            newest.epoch.before_next_of(claim),
-        );
+        let above = self.term.and_then(|term| term.above);
+        let before_next = |epoch: Epoch| match above {
+            Some(above) => epoch.max(above),
+            None => epoch.before_next_of(claim),
+        };
+        let (seen, own) = (before_next(seen), before_next(newest.epoch));
         let effects = if seen > own {
             update::skips(claimed.newest_state(), newest.epoch, seen)
         } else {
@@ -272,7 +291,7 @@ impl Node {
     }
 
     /// What the log gives is right, whatever this node has in memory: it is closed, and read anew under the next epoch.
-    fn read_log_anew(&mut self, now: Now, why: &str) {
+    pub(super) fn read_log_anew(&mut self, now: Now, why: &str) {
         self.wait_for_log(now);
         self.asks.term_ended();
         self.push(Output::Event(Event::TermEnded { why: why.into() }));

@@ -379,7 +379,9 @@ impl Disks {
         if let Some(place) = elsewhere {
             return self.leave(sight, place, log);
         }
-        if self.present.is_some() && log.position() == Position::START {
+        if (self.present.is_some() || has_had_an_owner(sight.copy))
+            && log.position() == Position::START
+        {
             // Whoever knows what was on the disk before has not come yet, and without that nobody goes on here.
             return self.give_up();
         }
@@ -585,6 +587,12 @@ impl Disks {
             }
         }
     }
+}
+
+/// Has a log had this copy's history, and may other nodes have gone on from there? Then an empty log was wiped, and says nothing of
+/// what the cluster has done since: it may have other disks by now. The history of a creation or a recovery has one epoch.
+pub(super) fn has_had_an_owner(copy: &Database) -> bool {
+    copy.epochs().len() > 1 && copy.views().nodes.len() > 1
 }
 
 /// The disk that counts, when that is not the one whose log this is.

@@ -12,6 +12,7 @@
 //! | `taking` | from `Held` to the start of the command: what has to be there before |
 //! | `working` | what becomes of the command, and of the disk when it ends |
 //! | `leaving` | the ways out: given back, handed over by a mark in the log, lost, or left since something hangs |
+//! | [`custody`] | everything between a cluster's node and its quorum disks, one or several |
 //! | [`moving`] | how a cluster's owner goes to another disk |
 //! | [`disks`] | which disk a node takes for the quorum disk |
 //! | [`recovery`] | how a cluster begins anew on a disk |
@@ -26,6 +27,7 @@
 //! * the mark of a hand-over is sent only by an owner that still has the disk, and after it there is no way back;
 //! * a loss is acted on once; nothing is waited for without an end.
 
+pub mod custody;
 pub mod disks;
 mod io;
 mod leaving;

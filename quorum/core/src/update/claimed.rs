@@ -89,6 +89,11 @@ impl Claimed {
         Ok(claimed)
     }
 
+    /// This stays the node's copy until its epoch is durable, although the log has all of it.
+    pub(crate) fn keep(&mut self, own: Copy) {
+        self.own.get_or_insert(own);
+    }
+
     fn compare(&mut self, own: Copy) {
         // Members are held to the digests in it.
         if own.database.is_sound() {

@@ -2,7 +2,7 @@
 
 use super::fields::{CLUSTER, TYPE};
 use super::read::{Broken, Reader};
-use super::{Read, key};
+use super::{DiskSet, Read, key};
 use crate::database::{Database, Effect, Key, Value};
 use crate::ids::{DiskSince, Epoch, Position};
 use minicbor::{Decode, Encode};
@@ -18,8 +18,10 @@ pub struct Cluster {
     pub profile: Option<String>,
     /// How it reserves its quorum disk: `pr` or `scsi2`.
     pub mode: Option<String>,
-    /// The quorum disk, by its wwid.
+    /// The quorum disk, by its wwid; of several, the first.
     pub disk: Option<String>,
+    /// The quorum disks, once the cluster has had or wanted more than the one.
+    pub disks: Option<DiskSet>,
     /// The level of formats and protocols that all nodes know.
     pub level: u32,
     /// Somebody has stopped it: its groups are wanted, and do not run.
@@ -107,7 +109,7 @@ impl DiskPlace {
     pub fn is_told_by(&self, key: &Key) -> bool {
         let wishes = ["disk", "next_disk", "next_disk_since"];
         let names = wishes.iter().chain(&DISK).chain(&DISK_SINCE);
-        let mut names = names.chain(&NEXT_DISK);
+        let mut names = names.chain(&NEXT_DISK).chain(&DiskSet::KEYS);
         let name = key.below("cluster");
         names.any(|one| name == Some(*one))
     }
@@ -173,7 +175,9 @@ impl Cluster {
             };
             Ok::<_, Broken>(read.text(wwid)?.zip(name).map(place))
         };
-        let came_to = place("disk", DISK)?;
+        let disks = DiskSet::read(&read)?;
+        let came_to = place("disk", DISK)?.filter(|_| disks.is_none());
+        let first = disks.as_ref().and_then(|set| set.present.first());
         let [position, recovered] = DISK_SINCE;
         let disk_since = match read.position(position)? {
             Some(position) => DiskSince {
@@ -191,7 +195,8 @@ impl Cluster {
             name: read.text("name")?.unwrap_or_default(),
             profile: read.text("profile")?,
             mode: read.text("mode")?,
-            disk: read.text("disk")?,
+            disk: first.map(|disk| disk.wwid.clone()).or(read.text("disk")?),
+            disks,
             level: read.number("level", 1)?,
             stopped: read.flag("stopped")?,
             held_until_ms: read.moment("held_until_ms")?,

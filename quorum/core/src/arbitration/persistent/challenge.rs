@@ -16,6 +16,8 @@
 //!   went away: a live owner whose reservation was released under it reserves again within one round.
 //! * PREEMPT names the noted holder's key and one's own, so that it does nothing once either is gone.
 //! * Who only stands in line waits after the note, for as long as it has to: a longer wait proves no less.
+//! * A machine that asks first stops before the take. It looks again and again until it is permitted to go on, and once more
+//!   after that. A permit ends with its challenge.
 
 use super::super::guards::Guard;
 use super::super::{CommandId, Input, ParkedMark};
@@ -47,6 +49,9 @@ pub(super) struct Challenge {
     mark_at: Option<Instant>,
     /// The noted holder has parked; when its mark was read.
     parked_at: Option<Instant>,
+    /// It could take the disk, and waits for a permit: when it looks again.
+    ready_until: Option<Instant>,
+    permitted: bool,
     stage: Stage,
     takes: u32,
 }
@@ -78,6 +83,8 @@ impl Challenge {
             noted: None,
             mark_at: None,
             parked_at: None,
+            ready_until: None,
+            permitted: false,
             stage: Stage::Noting,
             takes: 0,
         }
@@ -109,6 +116,7 @@ impl Challenge {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::Mark => Some(self.look_at),
+            Stage::Waiting if self.ready_until.is_some() => self.ready_until,
             Stage::Waiting => Some(self.mark_at.map_or(self.look_at, |at| at.min(self.look_at))),
             Stage::Aptpl | Stage::Noting | Stage::Looking | Stage::Taking => None,
         }
@@ -118,6 +126,7 @@ impl Challenge {
         self.registered_at = normal(self.registered_at, now);
         self.look_at = normal(self.look_at, now);
         self.mark_at = self.mark_at.map(|at| normal(at, now));
+        self.ready_until = self.ready_until.map(|at| normal(at, now));
         // Only that it was read decides anything.
         self.parked_at = self.parked_at.map(|_| NORMAL_NOW);
     }
@@ -302,6 +311,16 @@ impl Persistent {
         self.handle(now, Input::Tick);
     }
 
+    /// It may take the disk for which it is ready. A permit that comes after the challenge was lost is void.
+    pub(crate) fn permit(&mut self, now: Instant) {
+        if let Phase::Challenge(challenge) = &mut self.phase
+            && challenge.ready_until.is_some()
+        {
+            (challenge.permitted, challenge.ready_until) = (true, Some(now));
+        }
+        self.handle(now, Input::Tick);
+    }
+
     /// Somebody says that the disk was handed over.
     pub(super) fn look_for_the_mark_now(&mut self) {
         let now = self.desk.now;
@@ -336,8 +355,11 @@ impl Persistent {
             return;
         }
         let waits = matches!(challenge.stage, Stage::Mark | Stage::Waiting);
-        let due = self.desk.now >= challenge.look_at;
-        let mark_due = challenge.mark_at.is_some_and(|at| self.desk.now >= at);
+        let due = self.desk.now >= challenge.ready_until.unwrap_or(challenge.look_at);
+        let mark_at = challenge
+            .mark_at
+            .filter(|_| challenge.ready_until.is_none());
+        let mark_due = mark_at.is_some_and(|at| self.desk.now >= at);
         if waits && (due || !full_wait) {
             challenge.stage = Stage::Looking;
             self.read_state();
@@ -353,6 +375,13 @@ impl Persistent {
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
+        if self.asks_first && !challenge.permitted {
+            challenge.stage = Stage::Waiting;
+            let again = self.desk.config.times.defend_interval / 2;
+            challenge.ready_until = Some(self.desk.now + again);
+            self.desk.tell(Event::ready(challenge.noted));
+            return;
+        }
         challenge.stage = Stage::Looking;
         let (key, noted) = (challenge.key, challenge.noted);
         if challenge.takes >= TAKES_MAX {

@@ -101,6 +101,8 @@ pub(crate) struct Persistent {
     leave_asked: bool,
     /// It registers, and takes nothing yet.
     in_line: bool,
+    /// It takes nothing without a permit.
+    asks_first: bool,
     /// When foreign registrations were removed; the last three.
     foreign_removed: VecDeque<Instant>,
     /// When a path came last, if one ever did.
@@ -153,6 +155,7 @@ impl Persistent {
             described: false,
             leave_asked: false,
             in_line: false,
+            asks_first: false,
             foreign_removed: VecDeque::new(),
             path_came_at: None,
         }
@@ -200,6 +203,10 @@ impl Persistent {
 
     pub(crate) const fn stand_in_line(&mut self) {
         self.in_line = true;
+    }
+
+    pub(crate) const fn ask_first(&mut self) {
+        self.asks_first = true;
     }
 
     pub(crate) const fn is_reached(&mut self, is_reached: bool) {

@@ -1,0 +1,128 @@
+//! Another set of quorum disks.
+//!
+//! People only state the wish. The owner carries it out in two records of its own, see [`custody`](crate::tenancy::custody). With the
+//! first wish the cluster has a set, of its one disk, and earlier versions find no quorum disk in the database any more.
+
+use super::code;
+use super::judge::{Judge, Judged, refuse};
+use crate::database::{Database, Effect};
+use crate::ids::DiskSince;
+use crate::views::{DISK, DiskPlace, DiskSet, Edit, form_of, key};
+
+impl Judge<'_> {
+    pub(super) fn want_disks(
+        &self,
+        disks: &[DiskPlace],
+        spares: &[DiskPlace],
+        single: &DiskPlace,
+    ) -> Judged {
+        check(disks, spares)?;
+        let cluster = &self.views().cluster;
+        let mut edit = self.edit();
+        let mut set = match &cluster.disks {
+            Some(set) => set.clone(),
+            None if spares.is_empty() && are_same(disks, std::slice::from_ref(single)) => {
+                return Ok(self.keep_disk());
+            }
+            None => self.first_set(single, &mut edit)?,
+        };
+        // A disk that the cluster has keeps the place of its log, whatever the caller believes.
+        let known = |disk: &DiskPlace| set.place(&disk.wwid).unwrap_or(disk).clone();
+        let (disks, spares): (Vec<_>, Vec<_>) = (
+            disks.iter().map(known).collect(),
+            spares.iter().map(known).collect(),
+        );
+        set.wanted.clear();
+        if !are_same(&disks, set.aim()) {
+            set.wanted = disks;
+        }
+        set.spares = spares;
+        let mut silent = std::mem::take(&mut set.silent);
+        silent.retain(|wwid| set.place(wwid).is_some());
+        set.silent = silent;
+        set.write(&mut edit);
+        Ok(edit.into_effects())
+    }
+
+    /// The set of the single disk.
+    fn first_set(&self, single: &DiskPlace, edit: &mut Edit<'_>) -> Judged<DiskSet> {
+        let cluster = &self.views().cluster;
+        check(std::slice::from_ref(single), &[])?;
+        if cluster.mode.as_deref() == Some("scsi2") {
+            let text = "under SCSI-2 a cluster has one quorum disk, because each challenge opens a disk to all nodes";
+            return Err(refuse(code::REFUSED, text));
+        }
+        if cluster.next_disk.is_some() || cluster.disk.as_ref() != Some(&single.wwid) {
+            let text = "the cluster is moving to another quorum disk: wait for that, then the same command again";
+            return Err(refuse(code::REFUSED, text));
+        }
+        self.leaves_no_files()?;
+        let [name, from, end] = DISK;
+        edit.set(key(&["cluster", "disk"]), DiskSet::NO_SINGLE_DISK);
+        edit.set(key(&["cluster", name]), DiskSet::NO_SINGLE_DISK);
+        edit.delete(key(&["cluster", from]));
+        edit.delete(key(&["cluster", end]));
+        // Earlier versions left it to the keys above to show that there had been another disk.
+        if cluster.disk_since != DiskSince::default() {
+            for effect in cluster.disk_since.effects() {
+                if let Effect::Set(key, value) = effect {
+                    edit.set(key, value);
+                }
+            }
+        }
+        Ok(DiskSet::of(vec![single.clone()]))
+    }
+
+    /// Refuses a group that would keep its files on one of several quorum disks.
+    pub(super) fn keeps_off_the_set(name: &str, after: &Database) -> Judged<()> {
+        let views = after.views();
+        let group = views.groups.get(name);
+        if views.cluster.disks.is_none() || group.is_none_or(|group| !group.is_on_quorum_disk()) {
+            return Ok(());
+        }
+        let text = format!(
+            "the cluster has a set of quorum disks, any of which may be lost or replaced: give {name} a disk of its own"
+        );
+        Err(refuse(code::REFUSED, text))
+    }
+}
+
+fn are_same(these: &[DiskPlace], those: &[DiskPlace]) -> bool {
+    let has = |disk: &DiskPlace| those.iter().any(|other| other.wwid == disk.wwid);
+    these.len() == those.len() && these.iter().all(has)
+}
+
+fn check(disks: &[DiskPlace], spares: &[DiskPlace]) -> Judged<()> {
+    if !DiskSet::SIZES.contains(&disks.len()) {
+        let text = format!(
+            "that would make {} quorum disks. A set has 1, 3 or 5: an even number survives no more losses than the odd one below it",
+            disks.len()
+        );
+        return Err(refuse(code::REFUSED, text));
+    }
+    if spares.len() > DiskSet::SPARES_MAX {
+        let text = format!("a cluster has at most {} spares", DiskSet::SPARES_MAX);
+        return Err(refuse(code::REFUSED, text));
+    }
+    let all = || disks.iter().chain(spares);
+    for (index, disk) in all().enumerate() {
+        for (field, text) in [
+            ("cluster/disk", &disk.wwid),
+            ("cluster/disk_name", &disk.name),
+        ] {
+            let form = form_of(field).expect("it is a known key").form;
+            let fits = form.check(&text.as_str().into());
+            fits.map_err(|why| refuse(code::USAGE, format!("the name of the disk {why}")))?;
+        }
+        let is_empty = disk.log_bytes.is_some_and(|(from, end)| from >= end);
+        if is_empty || disk.wwid.is_empty() || disk.wwid == DiskSet::NO_SINGLE_DISK {
+            let text = format!("{} has no world-wide name or no log", disk.name);
+            return Err(refuse(code::USAGE, text));
+        }
+        if let Some(twin) = all().take(index).find(|other| other.wwid == disk.wwid) {
+            let text = format!("{} and {} are the same disk", twin.name, disk.name);
+            return Err(refuse(code::REFUSED, text));
+        }
+    }
+    Ok(())
+}

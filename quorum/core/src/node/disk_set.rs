@@ -1,0 +1,82 @@
+//! What the custody of the quorum disks needs of a node, in addition to what every driver can call.
+
+use super::desk::Desk;
+use super::{Node, Now};
+use crate::Instant;
+use crate::ids::{Life, NodeNumber};
+use crate::times::ClusterTimes;
+use crate::views::{DiskSet, Edit};
+
+impl Node {
+    /// Has its epoch begun, and has every earlier owner surely stopped? For the checkers of the simulator.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn answers_as_owner(&self, now: Instant) -> bool {
+        let from = self.membership.orders_from();
+        self.desk_orders() && from.is_some_and(|from| now >= from)
+    }
+
+    pub(crate) const fn number(&self) -> NodeNumber {
+        self.me
+    }
+
+    pub(crate) const fn life(&self) -> Life {
+        self.life
+    }
+
+    pub(crate) const fn times(&self) -> &ClusterTimes {
+        &self.times
+    }
+
+    pub(crate) fn has_outputs(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
+    /// It owns the disks, and has not been given their log yet.
+    pub(crate) const fn waits_for_log(&self) -> bool {
+        matches!(self.desk, Desk::Reading(_))
+    }
+
+    /// Its epoch is durable, so its copy is all that is done.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.desk_orders()
+    }
+
+    /// The log takes nothing more in this epoch. The node stays the owner, and asks for the log again.
+    pub(crate) fn begin_again(&mut self, now: Now, why: &str) {
+        if let Some(term) = &mut self.term {
+            term.parks = false;
+            self.read_log_anew(now, why);
+        }
+        self.settle(now);
+    }
+
+    /// Is the copy of this owner fit to be written to a disk? If not, the node reads the log again.
+    pub(crate) fn has_sound_copy(&mut self, now: Now) -> bool {
+        if self.copy().database().is_sound() {
+            return true;
+        }
+        if let Some(ordering) = self.desk.ordering() {
+            ordering.check();
+        }
+        self.settle(now);
+        false
+    }
+
+    /// Orders this set in place of the one in the copy. It does nothing while another change of that is not durable yet.
+    pub(crate) fn order_disks(&mut self, now: Now, set: &DiskSet, reason: String) {
+        let may_order = self.answers_as_owner(now.at);
+        let done = &self.views.views.cluster.disks;
+        let Some(ordering) = self.desk.ordering().filter(|_| may_order) else {
+            return;
+        };
+        if ordering.newest().views().cluster.disks != *done {
+            return;
+        }
+        let mut edit = Edit::new(ordering.newest());
+        set.write(&mut edit);
+        let effects = edit.into_effects();
+        ordering.order(now.clock.wall_ms, DiskSet::ORDERED_BY, reason, effects);
+        self.settle(now);
+    }
+}

@@ -1,0 +1,34 @@
+//! The rules of a set of quorum disks, each by name. `quorum/sim/tests/disk_sets.rs` has a world for each that fails without it.
+
+crate::guards::guards! {
+    /// An owner's proof is the oldest one of a majority, not the newest one of any disk.
+    ProofOfAMajority,
+    /// A challenger takes nothing before it can have a majority.
+    LooksBeforeTaking,
+    /// A node that holds too few disks gives them back.
+    GivesBack,
+    /// The owner takes every further disk that nobody defends.
+    OwnerTakesAll,
+    /// A new epoch is above every claim that was read.
+    EpochIsAboveClaims,
+    /// No record is written before a majority has the claim of its epoch.
+    ClaimComesFirst,
+    /// A new owner adopts the log with the highest epoch, not the longest one.
+    HighestLogCounts,
+    /// A node's copy takes nothing of the adopted log before the new epoch is durable.
+    CopyWaitsForTheEpoch,
+    /// A record is done when a majority has it.
+    DoneOnAMajority,
+    /// A disk that joins gets the whole state before any record.
+    JoinerGetsAll,
+    /// A new owner counts earlier leases from the latest moment of its disks.
+    LatestDiskCountsLeases,
+    /// A new owner counts the leases of its own earlier terms.
+    OwnLeasesCount,
+    /// During a change both sets need a majority.
+    BothSetsCount,
+    /// A disk with an empty log has no vote.
+    EmptyLogsHaveNoVote,
+    /// A node that only looks believes what a majority has, not what one disk has.
+    LooksNeedAMajority,
+}

@@ -1,0 +1,135 @@
+//! What the rules for one disk and those for several have at hand: the node, the time, and the queue to the driver.
+
+use super::guards::{Guard, Guards};
+use super::io::{ArbiterOrder, LogJob, Output, Report, Slot};
+use crate::Instant;
+use crate::arbitration::{Event, KeyParts};
+use crate::change::{Change, Verb};
+use crate::ids::{Position, RequestId};
+use crate::membership::DiskNews;
+use crate::node::{Node, Now, Request};
+use crate::times::Times;
+use std::collections::VecDeque;
+
+/// Who asks for what an owner wants itself.
+pub const OWNER: &str = "the owner";
+
+/// The tickets of such requests begin here, far behind those of people.
+const OWN_TICKETS: u64 = 1 << 62;
+
+/// What a node wants of its quorum disks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Wish {
+    #[default]
+    Nothing,
+    StandInLine,
+    Contend,
+}
+
+/// What is to be done, and the numbers that are never given twice.
+#[derive(Debug, Default)]
+pub(super) struct Orders {
+    queue: VecDeque<Output>,
+    slots: u64,
+    tickets: u64,
+    pub(super) guards: Guards,
+}
+
+impl Orders {
+    pub(super) fn poll(&mut self) -> Option<Output> {
+        self.queue.pop_front()
+    }
+}
+
+pub(super) struct Link<'a> {
+    pub(super) node: &'a mut Node,
+    pub(super) now: Now,
+    orders: &'a mut Orders,
+}
+
+impl<'a> Link<'a> {
+    pub(super) const fn new(node: &'a mut Node, now: Now, orders: &'a mut Orders) -> Self {
+        Self { node, now, orders }
+    }
+
+    pub(super) const fn at(&self) -> Instant {
+        self.now.at
+    }
+
+    pub(super) const fn times(&self) -> Times {
+        self.node.times().arbitration
+    }
+
+    pub(super) fn stands(&self, guard: Guard) -> bool {
+        self.orders.guards.stands(guard)
+    }
+
+    /// May the node act by its copy? Then that is current.
+    pub(super) fn acts(&self) -> bool {
+        self.node.lease().acts(self.at())
+    }
+
+    pub(super) fn tell_node(&mut self, news: DiskNews) {
+        self.node.disk(self.now, news);
+    }
+
+    pub(super) fn push(&mut self, output: Output) {
+        self.orders.queue.push_back(output);
+    }
+
+    pub(super) fn report(&mut self, report: Report) {
+        self.push(Output::Report(report));
+    }
+
+    pub(super) fn arbiter(&mut self, slot: Slot, order: ArbiterOrder) {
+        self.push(Output::Arbiter(slot, order));
+    }
+
+    /// Records that follow each other become one job.
+    pub(super) fn log(&mut self, slot: Slot, job: LogJob) {
+        match (self.orders.queue.back_mut(), job) {
+            (Some(Output::Log(last, LogJob::Append(records))), LogJob::Append(more))
+                if *last == slot =>
+            {
+                records.extend(more);
+            }
+            (_, job) => self.push(Output::Log(slot, job)),
+        }
+    }
+
+    pub(super) const fn new_slot(&mut self) -> Slot {
+        self.orders.slots += 1;
+        Slot(self.orders.slots)
+    }
+
+    pub(super) const fn new_ticket(&mut self) -> u64 {
+        self.orders.tickets += 1;
+        self.orders.tickets
+    }
+
+    /// Has the owner judge this change; returns the ticket of the request.
+    pub(super) fn ask(&mut self, verb: Verb, everywhere: bool) -> u64 {
+        let ticket = OWN_TICKETS + self.new_ticket();
+        let random = u128::from(self.node.life().0) << 64 | u128::from(ticket);
+        let request = Request {
+            id: RequestId {
+                known: Position::START,
+                random: random.to_be_bytes(),
+            },
+            who: OWNER.into(),
+            reason: "the cluster goes to another quorum disk".into(),
+            change: Change::from(verb).to_bytes(),
+            everywhere,
+        };
+        self.node.ask_all(self.now, vec![(ticket, request)]);
+        ticket
+    }
+
+    /// The key of another node that this event reports as removed.
+    pub(super) fn challenger(&self, event: &Event) -> Option<KeyParts> {
+        let Event::Removed { registration, .. } = event else {
+            return None;
+        };
+        KeyParts::decode(registration.key).filter(|parts| parts.node != self.node.number())
+    }
+}

@@ -1,0 +1,160 @@
+//! How the set of quorum disks becomes another one, and what the owner reports of its disks.
+//!
+//! ```text
+//!   wanted ──every added disk has the whole log──► "old and new" ──done, in this owner's epoch──► "new"
+//! ```
+//!
+//! Between the two records both sets count. The owner goes by its copy, which has only what is done; so a new owner that finds a change
+//! under way completes it by the same rule.
+
+use super::super::link::Link;
+use super::Several;
+use super::disk::Disk;
+use crate::change::Verb;
+use crate::views::{DiskPlace, DiskSet};
+use std::time::Duration;
+
+/// A spare takes the place of a disk that has not responded for this long.
+const SPARE_AFTER: Duration = Duration::from_mins(1);
+
+/// A disk is reported after this many challenge waits: a new owner may need two to take it.
+const SILENT_AFTER_WAITS: u32 = 3;
+
+/// Do all nodes know that the cluster has a set? One that does not would take the first disk for all there is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Announcement {
+    None,
+    /// When the request with this ticket is everywhere, no node acts by an older copy.
+    Asked(u64),
+    Everywhere,
+}
+
+impl Several {
+    pub(in crate::tenancy::custody) fn everywhere(&mut self, ticket: u64) {
+        if self.announcement == Announcement::Asked(ticket) {
+            self.announcement = Announcement::Everywhere;
+        }
+    }
+
+    /// Orders the next step, if one is due.
+    pub(super) fn change(&mut self, link: &mut Link<'_>) {
+        let orders = self.term.as_ref().is_some_and(|term| !term.parks);
+        if !orders || self.writing.is_none() || !link.node.has_begun() {
+            return;
+        }
+        for disk in &mut self.disks {
+            let since = disk.silent_since.unwrap_or(link.at());
+            disk.silent_since = (!disk.is_current()).then_some(since);
+        }
+        let step = self.complete().or_else(|| self.note_silence(link));
+        let step = step.or_else(|| self.start(link));
+        if let Some((set, reason)) = step.or_else(|| self.use_spare(link)) {
+            link.node.order_disks(link.now, &set, reason);
+        }
+    }
+
+    fn is_current(&self, place: &DiskPlace) -> bool {
+        self.disk(&place.wwid).is_some_and(Disk::is_current)
+    }
+
+    fn is_silent_for(&self, link: &Link<'_>, place: &DiskPlace, span: Duration) -> bool {
+        let since = self.disk(&place.wwid).and_then(|disk| disk.silent_since);
+        since.is_some_and(|since| link.at() >= since + span)
+    }
+
+    fn start(&mut self, link: &mut Link<'_>) -> Option<(DiskSet, String)> {
+        let set = &self.known.set;
+        if set.wanted.is_empty() {
+            return None;
+        }
+        if set.present.len() == 1 && self.announcement != Announcement::Everywhere {
+            if self.announcement == Announcement::None {
+                let entries = Vec::new();
+                let ticket = link.ask(Verb::SetConfig { entries }, true);
+                self.announcement = Announcement::Asked(ticket);
+            }
+            return None;
+        }
+        let is_ready = |place: &DiskPlace| set.counts(&place.wwid) || self.is_current(place);
+        let current = set.wanted.iter().filter(|place| self.is_current(place));
+        if !set.wanted.iter().all(is_ready) || current.count() <= set.wanted.len() / 2 {
+            return None;
+        }
+        let mut both = set.clone();
+        both.next = std::mem::take(&mut both.wanted);
+        let reason = format!("the quorum disks change to {}", names(&both.next));
+        Some((both, reason))
+    }
+
+    fn complete(&self) -> Option<(DiskSet, String)> {
+        if self.known.set.next.is_empty() {
+            return None;
+        }
+        let mut set = self.known.set.clone();
+        set.present = std::mem::take(&mut set.next);
+        let reason = match set.present.as_slice() {
+            [only] => format!("the quorum disk is {}", only.name),
+            all => format!("the quorum disks are {}", names(all)),
+        };
+        Some((set, reason))
+    }
+
+    /// Only the owner knows which disks take its records. In the database every node finds it.
+    fn note_silence(&self, link: &Link<'_>) -> Option<(DiskSet, String)> {
+        let known = &self.known.set;
+        if known.silent.is_empty() && self.disks.iter().all(Disk::is_current) {
+            return None;
+        }
+        let patience = link.times().challenge_wait * SILENT_AFTER_WAITS;
+        let is_silent = |place: &DiskPlace| {
+            let was = !known.responds(&place.wwid);
+            !self.is_current(place) && (was || self.is_silent_for(link, place, patience))
+        };
+        let all = known.all();
+        let silent = all.iter().filter(|place| is_silent(place));
+        let mut set = known.clone();
+        set.silent = silent.map(|place| place.wwid.clone()).collect();
+        let news = all.iter().filter_map(|place| {
+            let (did, does) = (known.responds(&place.wwid), set.responds(&place.wwid));
+            let what = if does {
+                "responds again"
+            } else {
+                "does not respond"
+            };
+            (did != does).then(|| format!("the quorum disk {} {what}", place.name))
+        });
+        let mut news: Vec<String> = news.collect();
+        if news.is_empty() {
+            if set.silent.len() == known.silent.len() {
+                return None;
+            }
+            news.push("a disk that did not respond is no longer in use".into());
+        }
+        Some((set, news.join("; ")))
+    }
+
+    /// The disk that is replaced becomes the spare, should it come back.
+    fn use_spare(&self, link: &Link<'_>) -> Option<(DiskSet, String)> {
+        let known = &self.known.set;
+        if known.spares.is_empty() || !known.wanted.is_empty() {
+            return None;
+        }
+        let is_lost = |place: &DiskPlace| self.is_silent_for(link, place, SPARE_AFTER);
+        let lost = known.present.iter().position(is_lost)?;
+        let is_free = |place: &DiskPlace| !known.counts(&place.wwid) && self.is_current(place);
+        let spare = known.spares.iter().position(is_free)?;
+        let mut set = known.clone();
+        set.wanted = known.present.clone();
+        std::mem::swap(&mut set.wanted[lost], &mut set.spares[spare]);
+        let reason = format!(
+            "the spare {} takes the place of {}, which has not responded for a minute",
+            set.wanted[lost].name, set.spares[spare].name
+        );
+        Some((set, reason))
+    }
+}
+
+fn names(disks: &[DiskPlace]) -> String {
+    let names: Vec<&str> = disks.iter().map(|disk| disk.name.as_str()).collect();
+    names.join(", ")
+}

@@ -1,0 +1,103 @@
+//! Which log counts, and so which set of disks.
+//!
+//! From the highest position down, the first log counts for which this holds: the disks whose logs are not ahead of it are a majority
+//! of the set in its last record. What a node remembers only tells it where to look.
+
+use super::super::guards::Guard;
+use super::super::link::Link;
+use super::Several;
+use super::disk::Disk;
+use crate::ids::{DiskSince, Position};
+use crate::views::{DiskSet, Views};
+
+/// A set, and the state of the database that names it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::tenancy::custody) struct Lead {
+    pub(in crate::tenancy::custody) set: DiskSet,
+    pub(super) since: DiskSince,
+    pub(super) position: Position,
+}
+
+impl Lead {
+    /// None when the cluster has a single disk by these views.
+    pub(in crate::tenancy::custody) fn of(views: &Views, position: Position) -> Option<Self> {
+        Some(Self {
+            set: views.cluster.disks.clone()?,
+            since: views.cluster.disk_since,
+            position,
+        })
+    }
+
+    /// A recovery counts for more than any position from before it.
+    pub(super) const fn rank(&self) -> (DiskSince, Position) {
+        (self.since, self.position)
+    }
+}
+
+/// What one disk says.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Vote<'a> {
+    pub(super) wwid: &'a str,
+    pub(super) position: Position,
+    /// None: a log from before the cluster had a set.
+    pub(super) set: Option<&'a DiskSet>,
+}
+
+/// Do these disks decide for this set?
+pub(super) fn decides(link: &Link<'_>, set: &DiskSet, has: impl Fn(&str) -> bool) -> bool {
+    agreed(link, set, |wwid| has(wwid).then_some(())).is_some()
+}
+
+/// The highest value that the deciding disks of this set have reached.
+pub(super) fn agreed<T: Ord + Copy>(
+    link: &Link<'_>,
+    set: &DiskSet,
+    of: impl Fn(&str) -> Option<T>,
+) -> Option<T> {
+    if set.next.is_empty() || link.stands(Guard::BothSetsCount) {
+        set.agreed(of)
+    } else {
+        DiskSet::of(set.next.clone()).agreed(of)
+    }
+}
+
+impl Several {
+    /// The vote of this disk by its log as it was last read; none when it has none.
+    pub(super) fn vote<'a>(&self, link: &Link<'_>, disk: &'a Disk) -> Option<Vote<'a>> {
+        let log = &disk.seen.as_ref()?.database;
+        let (cluster, position) = (&log.views().cluster, log.position());
+        let votes = if position == Position::START {
+            !link.stands(Guard::EmptyLogsHaveNoVote)
+        } else {
+            cluster.disk_since >= self.since
+        };
+        votes.then_some(Vote {
+            wwid: &disk.place.wwid,
+            position,
+            set: cluster.disks.as_ref(),
+        })
+    }
+
+    /// The vote whose log counts, if these decide anything.
+    pub(super) fn choose<'a>(&self, link: &Link<'_>, mut votes: Vec<Vote<'a>>) -> Option<Vote<'a>> {
+        let by_epoch = link.stands(Guard::HighestLogCounts);
+        let rank = |vote: &Vote<'_>| {
+            let Position { epoch, place } = vote.position;
+            (by_epoch.then_some(epoch), place)
+        };
+        votes.sort_by_key(|vote| std::cmp::Reverse(rank(vote)));
+        let counts = |candidate: &&Vote<'a>| {
+            let supports = |wwid: &str| {
+                let mut votes = votes.iter();
+                votes.any(|vote| vote.wwid == wwid && rank(vote) <= rank(candidate))
+            };
+            // Disks that are behind this node's copy may have been restored from a backup, with a set that was left long ago.
+            let copy = link.node.copy().position();
+            let set_of_copy = link.node.views().cluster.disks.as_ref();
+            let ahead = set_of_copy.filter(|_| copy > candidate.position);
+            let mut sets = candidate.set.into_iter().chain(ahead).peekable();
+            sets.peek().is_some() && sets.all(|set| decides(link, set, supports))
+        };
+        votes.iter().find(counts).copied()
+    }
+}

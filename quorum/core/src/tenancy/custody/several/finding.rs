@@ -1,0 +1,204 @@
+//! Which disks a node has to do with, and what it believes of logs that it has only read.
+//!
+//! A node that was off may know only disks that were replaced since. Their logs name their successors, so it looks at every disk that
+//! any log names, until nothing new turns up.
+//!
+//! One disk may have records that never were done. A copy takes a log only when a majority has all of it in the epoch that was last
+//! claimed there.
+
+use super::super::guards::Guard;
+use super::super::io::{ArbiterOrder, LogState, Output};
+use super::super::link::{Link, Wish};
+use super::Several;
+use super::choice::{Lead, decides};
+use super::disk::{Disk, Log, Reach};
+use crate::ids::Position;
+use crate::membership::DiskNews;
+use crate::views::DiskPlace;
+use std::time::Duration;
+
+/// A disk that is not found is looked for again after this.
+pub(super) const FIND_AGAIN: Duration = Duration::from_millis(500);
+
+/// A node has to do with at most this many disks, whatever logs say.
+const DISKS_MAX: usize = 32;
+
+impl Several {
+    /// Has a slot for each disk that is named, and for no other.
+    pub(super) fn keep_disks(&mut self, link: &mut Link<'_>) {
+        self.follow_copy(link);
+        if std::mem::take(&mut self.is_stale) {
+            self.name_disks(link);
+        }
+        let (now, acts) = (link.at(), link.acts());
+        let is_idle = self.wish == Wish::Nothing && self.term.is_none();
+        for disk in &mut self.disks {
+            disk.is_ours |= acts && self.known.set.place(&disk.place.wwid).is_some();
+            if matches!(disk.reach, Reach::Missing(again) if now >= again) {
+                disk.reach = Reach::Sought;
+                link.push(Output::Find(disk.slot, disk.place.clone()));
+            }
+            if !is_idle && !disk.is_ours && now >= disk.looks_again_at {
+                look(link, disk);
+            }
+        }
+        if acts && (is_idle || link.node.has_begun()) {
+            self.forget_logs();
+        }
+    }
+
+    fn follow_copy(&mut self, link: &Link<'_>) {
+        let (views, position) = (link.node.views(), link.node.copy().position());
+        let Some(set) = &views.cluster.disks else {
+            return;
+        };
+        // A copy that is followed by a lease is current. The log that has led here may have had records that never were done.
+        if (views.cluster.disk_since, position) < self.known.rank() && !link.acts() {
+            return;
+        }
+        if *set != self.known.set {
+            self.is_stale = true;
+            self.known.set = set.clone();
+        }
+        (self.known.since, self.known.position) = (views.cluster.disk_since, position);
+        self.since = self.since.max(self.known.since);
+    }
+
+    fn name_disks(&mut self, link: &mut Link<'_>) {
+        let of_term = self.term.iter().flat_map(|term| term.voters.voters());
+        let logs = self.disks.iter().filter_map(|disk| disk.seen.as_ref());
+        let sets = logs.filter_map(|log| log.database.views().cluster.disks.as_ref());
+        let of_logs = sets.flat_map(|set| set.voters());
+        let named = self
+            .known
+            .set
+            .all()
+            .into_iter()
+            .chain(of_term)
+            .chain(of_logs);
+        let named: Vec<DiskPlace> = named.cloned().collect();
+        // A disk that was removed and added again may have its log elsewhere.
+        let first = |wwid: &str| named.iter().find(|place| place.wwid == wwid);
+        let is_named = |disk: &Disk| {
+            first(&disk.place.wwid).is_some_and(|place| place.log_bytes == disk.place.log_bytes)
+        };
+        for disk in self.disks.extract_if(.., |disk| !is_named(disk)) {
+            link.arbiter(disk.slot, ArbiterOrder::Leave);
+        }
+        for place in &named {
+            if self.disk(&place.wwid).is_none() && self.disks.len() < DISKS_MAX {
+                self.disks.push(Disk::new(link.new_slot(), place.clone()));
+            }
+        }
+        self.disks
+            .sort_by(|one, other| one.place.wwid.cmp(&other.place.wwid));
+        let present = self.known.set.present.iter();
+        let present = present.filter_map(|place| self.disk(&place.wwid));
+        let found = present.filter(|disk| disk.is_found());
+        let voters: Vec<_> = found.map(|disk| (disk.slot, disk.place.clone())).collect();
+        let slots: Vec<_> = voters.iter().map(|(slot, _)| *slot).collect();
+        if slots != self.voters {
+            self.voters = slots;
+            link.push(Output::Voters(voters));
+        }
+    }
+
+    /// What logs said means nothing any more: an owner has written them since.
+    pub(super) fn forget_logs(&mut self) {
+        let is_claimed = |disk: &Disk| matches!(disk.log, Log::Read | Log::Written(_));
+        for disk in self.disks.iter_mut().filter(|disk| !is_claimed(disk)) {
+            self.is_stale |= disk.seen.take().is_some();
+        }
+    }
+
+    /// The node hears no owner, or is one whose copy differs from those of its members.
+    pub(super) fn look_at_all(&mut self, link: &mut Link<'_>) {
+        if self.term.is_none() {
+            return self.disks.iter_mut().for_each(|disk| look(link, disk));
+        }
+        if let Some(disk) = self.disks.iter_mut().find(|disk| disk.is_current()) {
+            look(link, disk);
+        }
+    }
+
+    pub(super) fn has_looked(&mut self, link: &mut Link<'_>, index: usize, log: Option<LogState>) {
+        let disk = &mut self.disks[index];
+        disk.looks = false;
+        disk.looks_again_at = link.at() + link.times().defend_interval;
+        if let Some(log) = log {
+            disk.is_ours = true;
+            if self.term.is_some() {
+                if disk.is_current() && link.node.has_begun() {
+                    link.node.log_seen(link.now, *log.database);
+                }
+                return;
+            }
+            if disk.log != Log::Read {
+                self.has_read(link, index, log);
+            }
+        }
+        if let Some(log) = self.surely_done(link) {
+            let log = (*log.database).clone();
+            link.node.log_seen(link.now, log);
+        }
+    }
+
+    /// Notes what a log says, whether it was claimed or not.
+    pub(super) fn has_read(&mut self, link: &mut Link<'_>, index: usize, log: LogState) {
+        let (views, position) = (log.database.views(), log.database.position());
+        self.highest = self.highest.max(position.epoch);
+        if link.stands(Guard::EpochIsAboveClaims) {
+            self.highest = self.highest.max(log.claimed);
+        }
+        if views.cluster.disk_since > self.since {
+            // Somebody has begun the cluster anew, and this node has not heard of it.
+            self.since = views.cluster.disk_since;
+            self.end_term(link, DiskNews::Lost, "the cluster was recovered elsewhere");
+            match Lead::of(views, position) {
+                Some(lead) => self.known = lead,
+                None => link.node.log_seen(link.now, (*log.database).clone()),
+            }
+        }
+        self.disks[index].seen = Some(log);
+        self.is_stale = true;
+    }
+
+    /// The latest log that is ahead of this node's copy, and that every later owner will have.
+    fn surely_done(&self, link: &Link<'_>) -> Option<&LogState> {
+        let copy = link.node.copy().position();
+        let is_done = |disk: &&Disk| {
+            let Some(vote) = self.vote(link, disk) else {
+                return false;
+            };
+            let has = |wwid: &str| {
+                let seen = self.disk(wwid).and_then(|other| other.seen.as_ref());
+                seen.is_some_and(|other| {
+                    let has = other.database.position();
+                    let epoch = vote.position.epoch;
+                    has.epoch == epoch && has >= vote.position && other.claimed <= epoch
+                })
+            };
+            vote.set.is_some_and(|set| decides(link, set, has))
+        };
+        // A node without a copy does not even know whether it may contend. It starts nothing by what it takes here.
+        let takes_any = copy == Position::START && self.disks.iter().all(|disk| !disk.looks);
+        let takes_any = takes_any || !link.stands(Guard::LooksNeedAMajority);
+        let latest = |disks: &mut dyn Iterator<Item = &'_ Disk>| {
+            let votes = disks.filter_map(|disk| Some((self.vote(link, disk)?.position, disk.slot)));
+            votes.filter(|(position, _)| *position > copy).max()
+        };
+        let done = latest(&mut self.disks.iter().filter(is_done));
+        let (_, slot) = done.or_else(|| latest(&mut self.disks.iter().filter(|_| takes_any)))?;
+        self.disks
+            .iter()
+            .find(|disk| disk.slot == slot)?
+            .seen
+            .as_ref()
+    }
+}
+
+fn look(link: &mut Link<'_>, disk: &mut Disk) {
+    if disk.is_found() && !std::mem::replace(&mut disk.looks, true) {
+        link.push(Output::Look(disk.slot));
+    }
+}

@@ -1,0 +1,254 @@
+//! A set of quorum disks. Each is arbitrated and logged like a single one; a majority of them makes the owner.
+//!
+//! ```text
+//!   find ─► look ─► register ─► ready on a majority ─► take in one order ─► read the logs ─► adopt the highest one:
+//!   the node is the owner ─► claim its epoch on a majority ─► bring each disk to the adopted state ─► append to all
+//! ```
+//!
+//! | file | what it decides |
+//! |---|---|
+//! | `disk` | where one disk stands |
+//! | `finding` | which disks this node has to do with, and what it believes of logs that it has only read |
+//! | `choice` | which log counts, and so which set |
+//! | `taking` | when a disk is taken, and when it is given back |
+//! | `owning` | when the node is the owner, by which proof, and how it hands all disks over |
+//! | `writing` | what each disk is given, and when a record is done |
+//! | `changing` | how the set becomes another one; spares; which disks are reported as not responding |
+//!
+//! Invariants:
+//! * the rights of two nodes to one disk never overlap, and any two majorities share a disk: so there is one owner at a time;
+//! * a node is told that it owns the cluster only after it has read logs that say which disks count;
+//! * what is done is on a majority, and every later owner adopts a log that has it;
+//! * while the set changes, everything that needs a majority needs one of the old set and one of the new.
+
+mod changing;
+mod choice;
+mod disk;
+mod finding;
+mod owning;
+mod taking;
+mod writing;
+
+pub(super) use choice::Lead;
+
+use super::io::{ArbiterOrder, Ended, Hold, LogNews, News, Report, Slot};
+use super::link::{Link, Wish};
+use crate::Instant;
+use crate::ids::{DiskSince, Epoch};
+use crate::membership::DiskNews;
+use crate::node::{DiskOrder, LogOrder};
+use changing::Announcement;
+use disk::{Disk, Reach};
+use owning::Term;
+use writing::Writing;
+
+/// What the rules for a single disk leave to these.
+#[derive(Debug)]
+pub(super) struct Bequest {
+    /// What has shown that the cluster has a set.
+    pub(super) lead: Lead,
+    pub(super) wish: Wish,
+    /// The single disk, if it is held and one of the set; and whether its settle time is over.
+    pub(super) held: Option<(Slot, Hold, bool)>,
+    /// The last proof that the node was given, if it is the owner.
+    pub(super) proof: Option<Instant>,
+}
+
+/// A node's disks of a set.
+#[derive(Debug)]
+pub(super) struct Several {
+    /// In the order in which every node takes them: by their world-wide names.
+    disks: Vec<Disk>,
+    /// The set by this node's copy, or by the log that has led here if that is later.
+    known: Lead,
+    /// The latest recovery that any log has shown. Logs from before it have no vote.
+    since: DiskSince,
+    /// Which disks are named may have changed.
+    is_stale: bool,
+    /// The slots that the driver was last given as voters.
+    voters: Vec<Slot>,
+    wish: Wish,
+    term: Option<Term>,
+    writing: Option<Writing>,
+    /// The node has asked for the log, and has not been given one.
+    node_waits: bool,
+    /// The highest epoch that this node has found or claimed on any disk.
+    highest: Epoch,
+    /// The last proof of this node's earlier terms.
+    last_proof: Instant,
+    /// Since when it holds disks without being the owner.
+    short_since: Option<Instant>,
+    announcement: Announcement,
+}
+
+impl Several {
+    pub(super) fn new(link: &mut Link<'_>, bequest: Bequest) -> Self {
+        let Bequest {
+            lead,
+            wish,
+            held,
+            proof,
+        } = bequest;
+        let held = held.and_then(|(slot, hold, is_settled)| {
+            let place = lead.set.place(hold.wwid.as_ref()?)?.clone();
+            link.arbiter(slot, ArbiterOrder::AskFirst);
+            Some(Disk::held(slot, place, hold, is_settled))
+        });
+        let term = proof.map(|proof| Term::new(lead.set.clone(), proof));
+        let mut several = Self {
+            disks: held.into_iter().collect(),
+            since: lead.since,
+            known: lead,
+            is_stale: true,
+            voters: Vec::new(),
+            wish,
+            node_waits: term.is_some() && link.node.waits_for_log(),
+            term,
+            writing: None,
+            highest: Epoch(0),
+            last_proof: Instant::ZERO,
+            short_since: None,
+            announcement: Announcement::None,
+        };
+        if several.term.is_some() {
+            several.forget_marks();
+            if !several.node_waits {
+                link.node
+                    .begin_again(link.now, "the cluster has a set of quorum disks");
+            }
+        }
+        several
+    }
+
+    /// What the node wants of its disk, if the cluster has a single one again. Then all disks of the set are left.
+    pub(super) fn hand_back(&mut self, link: &mut Link<'_>) -> Option<Wish> {
+        let cluster = &link.node.views().cluster;
+        let copy = (cluster.disk_since, link.node.copy().position());
+        if cluster.disks.is_some() || copy <= self.known.rank() {
+            return None;
+        }
+        let wish = self.wish;
+        for disk in self.disks.drain(..) {
+            link.arbiter(disk.slot, ArbiterOrder::Leave);
+        }
+        if self.term.is_none() {
+            return Some(wish);
+        }
+        link.tell_node(DiskNews::Lost);
+        Some(Wish::Nothing)
+    }
+
+    pub(super) fn proof(&self) -> Option<Instant> {
+        self.term.as_ref().map(|term| term.proof)
+    }
+
+    /// Does everything that is due, one thing after the other. A step that has called the node ends it: what the node has to say
+    /// comes first.
+    pub(super) fn advance(&mut self, link: &mut Link<'_>) {
+        let steps: [fn(&mut Self, &mut Link<'_>); 9] = [
+            Self::keep_term,
+            Self::keep_disks,
+            Self::contend,
+            Self::take,
+            Self::read,
+            Self::begin,
+            Self::write,
+            Self::change,
+            Self::give_back,
+        ];
+        for step in steps {
+            step(self, link);
+            if link.node.has_outputs() {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn order_disk(&mut self, link: &mut Link<'_>, order: DiskOrder) {
+        match order {
+            DiskOrder::StandInLine => self.wish = Wish::StandInLine,
+            DiskOrder::Contend => self.wish = Wish::Contend,
+            DiskOrder::Withdraw => {
+                self.wish = Wish::Nothing;
+                self.forget_logs();
+                self.end_term(link, DiskNews::Parked, "the disks were given back");
+            }
+            DiskOrder::LookForMark => {
+                for disk in self.disks.iter().filter(|disk| disk.is_found()) {
+                    link.arbiter(disk.slot, ArbiterOrder::LookForMark);
+                }
+            }
+            // Each disk has parked when its own mark was sent, and the next round comes within a defend interval.
+            DiskOrder::Park | DiskOrder::Prove => {}
+        }
+    }
+
+    pub(super) fn order_log(&mut self, link: &mut Link<'_>, order: LogOrder) {
+        match order {
+            LogOrder::Claim => {
+                self.stop_writing(link);
+                self.node_waits = true;
+            }
+            LogOrder::Append(record) => self.append(link, record),
+            LogOrder::Checkpoint { upto, database } => self.go_on_from(link, upto, database),
+            LogOrder::Park => self.park(link),
+            LogOrder::Close => {
+                self.stop_writing(link);
+                self.node_waits = false;
+            }
+            LogOrder::Look => self.look_at_all(link),
+        }
+    }
+
+    pub(super) fn hear(&mut self, link: &mut Link<'_>, slot: Slot, news: News) {
+        let Some(index) = self.disks.iter().position(|disk| disk.slot == slot) else {
+            // Nobody wants that disk any more.
+            if news == News::Found(Ok(())) {
+                link.arbiter(slot, ArbiterOrder::Leave);
+            }
+            return;
+        };
+        let disk = &mut self.disks[index];
+        match news {
+            News::Found(Ok(())) => {
+                (disk.reach, self.is_stale) = (Reach::Found, true);
+                link.arbiter(slot, ArbiterOrder::AskFirst);
+                disk.report(link, None);
+            }
+            News::Found(Err(why)) => {
+                disk.reach = Reach::Missing(link.at() + finding::FIND_AGAIN);
+                disk.report(link, Some(why));
+            }
+            News::Held(hold) => self.holds(link, index, hold),
+            News::Owner(_) => disk.settle(),
+            News::Proved(round) => disk.prove(round),
+            News::Ended(ended) => {
+                if let Some(term) = self.term.as_mut().filter(|_| disk.hold().is_some()) {
+                    term.has_lost(&ended);
+                }
+                disk.let_go(link);
+                if let Ended::Silent(why) | Ended::Lost(why) = ended {
+                    disk.report(link, Some(why));
+                }
+            }
+            News::CannotContend(why) => disk.report(link, Some(why)),
+            News::Event(event) => {
+                disk.hear_arbiter(link, &event);
+                self.is_challenged(link, index, &event);
+                // The same happens on each disk, and people need to read it once.
+                let first = self.disks.iter().position(Disk::is_well);
+                if first == Some(index) && !event.is_ready() {
+                    link.report(Report::Event(event));
+                }
+            }
+            News::Log(_, LogNews::MarkSent) => disk.has_parked(link),
+            News::Log(ticket, news) if disk.ticket == ticket => self.hear_of_log(link, index, news),
+            News::Log(..) => {}
+            News::Seen(log) => self.has_looked(link, index, log),
+        }
+    }
+
+    fn disk(&self, wwid: &str) -> Option<&Disk> {
+        self.disks.iter().find(|disk| disk.place.wwid == wwid)
+    }
+}

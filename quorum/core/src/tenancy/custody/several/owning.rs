@@ -1,0 +1,203 @@
+//! When a node is the owner of a set, by which proof, and how it hands all disks over.
+//!
+//! Its proof is the oldest one of the best majority. When that is as old as the self-stop age its term is over, even if it has the
+//! same disks again a moment later.
+
+use super::super::guards::Guard;
+use super::super::io::{Ended, LogJob, Report};
+use super::super::link::{Link, Wish};
+use super::Several;
+use super::choice::{agreed, decides};
+use super::disk::{Disk, Log, Stand};
+use crate::Instant;
+use crate::arbitration::Event;
+use crate::membership::DiskNews;
+use crate::views::DiskSet;
+
+/// This node's time as the owner.
+#[derive(Debug)]
+pub(super) struct Term {
+    /// The disks that count, by the last record that was appended.
+    pub(super) voters: DiskSet,
+    /// The last proof that the node was given.
+    pub(super) proof: Instant,
+    /// The marks of a hand-over are on their way: no round proves anything any more.
+    pub(super) parks: bool,
+    /// Another node has taken the disk that was lost last.
+    is_deposed: bool,
+}
+
+impl Term {
+    pub(super) const fn new(voters: DiskSet, proof: Instant) -> Self {
+        Self {
+            voters,
+            proof,
+            parks: false,
+            is_deposed: false,
+        }
+    }
+
+    pub(super) const fn has_lost(&mut self, ended: &Ended) {
+        self.is_deposed = matches!(ended, Ended::Lost(_));
+    }
+}
+
+impl Several {
+    /// The proof that the disks of this set give at present; none when it is too old.
+    fn proof_by(&self, link: &Link<'_>, set: &DiskSet) -> Option<Instant> {
+        let of = |wwid: &str| Some(self.disk(wwid)?.hold()?.proof);
+        let proof = if link.stands(Guard::ProofOfAMajority) {
+            agreed(link, set, of)
+        } else {
+            set.voters().filter_map(|disk| of(&disk.wwid)).max()
+        };
+        proof.filter(|proof| link.at() < *proof + link.times().self_stop)
+    }
+
+    /// Gives the node each new proof, or ends its term.
+    pub(super) fn keep_term(&mut self, link: &mut Link<'_>) {
+        let Some(term) = &self.term else { return };
+        if term.parks {
+            return self.finish_parking(link);
+        }
+        match self.proof_by(link, &term.voters) {
+            Some(proof) if proof > term.proof => {
+                if let Some(term) = &mut self.term {
+                    term.proof = proof;
+                }
+                link.tell_node(DiskNews::Proved { proof });
+            }
+            Some(_) => {}
+            None if term.is_deposed => {
+                let why = "another node has taken the quorum disks";
+                self.end_term(link, DiskNews::Lost, why);
+            }
+            None => {
+                let why = "a majority of the quorum disks does not respond";
+                self.end_term(link, DiskNews::Silent, why);
+            }
+        }
+    }
+
+    /// The node says anew whether it wants the disks.
+    pub(super) fn end_term(&mut self, link: &mut Link<'_>, news: DiskNews, why: &str) {
+        let Some(term) = self.term.take() else { return };
+        self.last_proof = term.proof;
+        (self.wish, self.node_waits, self.is_stale) = (Wish::Nothing, false, true);
+        self.stop_writing(link);
+        for disk in &mut self.disks {
+            disk.silent_since = None;
+        }
+        link.report(Report::TermOver(why.into()));
+        link.tell_node(news);
+    }
+
+    /// Makes the node the owner when the logs that were read decide, and gives it the one that counts when it asks.
+    pub(super) fn begin(&mut self, link: &mut Link<'_>) {
+        let is_due = match &self.term {
+            Some(term) => self.node_waits && !term.parks,
+            None => self.wish != Wish::Nothing,
+        };
+        if !is_due {
+            return;
+        }
+        let read = self.disks.iter().filter(|disk| disk.log == Log::Read);
+        let votes = read.filter_map(|disk| self.vote(link, disk)).collect();
+        let Some(vote) = self.choose(link, votes) else {
+            return;
+        };
+        let wwid = vote.wwid.to_owned();
+        let voters = vote.set.unwrap_or(&self.known.set).clone();
+        if let Some(term) = &mut self.term {
+            term.voters = voters;
+            return self.adopt(link, &wwid);
+        }
+        let Some(proof) = self.proof_by(link, &voters) else {
+            return;
+        };
+        let holds = voters.voters();
+        let holds = holds.filter_map(|place| self.disk(&place.wwid).and_then(Disk::hold));
+        let moments = holds.map(|hold| hold.earlier_until);
+        let earlier = if link.stands(Guard::LatestDiskCountsLeases) {
+            moments.max()
+        } else {
+            moments.min()
+        };
+        // A disk that this node has held all along knows nothing of the leases that the node itself has granted.
+        let own = Some(self.last_proof).filter(|_| link.stands(Guard::OwnLeasesCount));
+        let is_marked = |wwid: &str| {
+            let hold = self.disk(wwid).and_then(Disk::hold);
+            hold.is_some_and(|hold| hold.after_mark)
+        };
+        let news = DiskNews::Held {
+            earlier_until: earlier.max(own).unwrap_or(link.at()),
+            after_mark: decides(link, &voters, is_marked),
+            proof,
+        };
+        self.term = Some(Term::new(voters, proof));
+        self.forget_marks();
+        link.report(Report::Holds);
+        link.tell_node(news);
+    }
+
+    /// The mark of an earlier owner says nothing of this node's term.
+    pub(super) fn forget_marks(&mut self) {
+        for disk in &mut self.disks {
+            if let Stand::Held { hold, .. } = &mut disk.stand {
+                hold.after_mark = false;
+            }
+        }
+    }
+
+    /// Sends the mark of a hand-over to each disk that may take one. The others are released afterwards.
+    pub(super) fn park(&mut self, link: &mut Link<'_>) {
+        self.release_records(link);
+        let Some(term) = &mut self.term else { return };
+        term.parks = true;
+        for disk in &mut self.disks {
+            let is_settled = matches!(
+                disk.stand,
+                Stand::Held {
+                    is_settled: true,
+                    ..
+                }
+            );
+            if is_settled && disk.progress().is_some() {
+                disk.stand = Stand::Parking;
+                link.log(disk.slot, LogJob::Park);
+            }
+        }
+    }
+
+    fn finish_parking(&mut self, link: &mut Link<'_>) {
+        let Some(term) = &self.term else { return };
+        let is_parked = |wwid: &str| {
+            self.disk(wwid)
+                .is_some_and(|one| one.stand == Stand::Parked)
+        };
+        let waits = self.disks.iter().any(|disk| disk.stand == Stand::Parking);
+        let waits = waits && link.at() < term.proof + link.times().self_stop;
+        if !waits || decides(link, &term.voters, is_parked) {
+            link.node.mark_sent(link.now);
+            self.end_term(link, DiskNews::Parked, "the disks were handed over");
+        }
+    }
+
+    /// An owner that no network leads to gives way only to a node that could take a majority.
+    pub(super) fn is_challenged(&mut self, link: &mut Link<'_>, index: usize, event: &Event) {
+        let Some(key) = link.challenger(event).filter(|key| key.is_reached()) else {
+            return;
+        };
+        let now = link.at();
+        self.disks[index].challenged = Some((key.node, now));
+        let lately = link.times().challenge_wait * 2;
+        let has_met = |wwid: &str| {
+            let met = self.disk(wwid).and_then(|disk| disk.challenged);
+            met.is_some_and(|(node, at)| node == key.node && now < at + lately)
+        };
+        let voters = self.term.as_ref().map(|term| &term.voters);
+        if voters.is_some_and(|voters| decides(link, voters, has_met)) {
+            link.node.challenged(link.now, true);
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! When a disk of a set is taken, and when it is given back.
+//!
+//! A challenger registers everywhere at once, and takes nothing until it can have a majority. Then it takes the disks in the order that
+//! all nodes share, each after the one before was answered. So of two challengers the slower one loses the first disk and stops,
+//! and they do not end with a part each. A node that has too few disks all the same gives them back.
+
+use super::super::guards::Guard;
+use super::super::io::{ArbiterOrder, Hold, LogClaim, Output};
+use super::super::link::{Link, Wish};
+use super::Several;
+use super::choice::Vote;
+use super::disk::{Disk, Log, Stand};
+
+impl Several {
+    /// Asks each arbiter for what the node wants.
+    pub(super) fn contend(&mut self, link: &mut Link<'_>) {
+        let wish = match &self.term {
+            Some(term) if term.parks => return,
+            Some(_) => Wish::Contend,
+            None => self.wish,
+        };
+        for disk in &mut self.disks {
+            let may_ask = disk.is_found() && disk.is_ours && disk.stand != Stand::Parking;
+            if !may_ask || disk.asked == wish {
+                continue;
+            }
+            disk.asked = wish;
+            let order = match wish {
+                Wish::Nothing => ArbiterOrder::Withdraw,
+                Wish::StandInLine => ArbiterOrder::StandInLine,
+                Wish::Contend => ArbiterOrder::Contend,
+            };
+            if wish == Wish::Nothing || disk.stand == Stand::Parked {
+                disk.let_go(link);
+                disk.stand = Stand::Outside;
+            }
+            link.arbiter(disk.slot, order);
+        }
+    }
+
+    /// Permits the next take.
+    pub(super) fn take(&mut self, link: &mut Link<'_>) {
+        let now = link.at();
+        let is_ready = |disk: &Disk| matches!(disk.stand, Stand::Ready(until) if now < until);
+        if !self.disks.iter().any(is_ready) {
+            return;
+        }
+        let is_taking = |disk: &Disk| matches!(disk.stand, Stand::Permitted(until) if now < until);
+        let is_taken = |disk: &Disk| {
+            disk.hold().is_some() || matches!(disk.stand, Stand::Taken(until) if now < until)
+        };
+        let is_possible = |disk: &Disk| is_ready(disk) || is_taking(disk) || is_taken(disk);
+        let takes_all = match &self.term {
+            Some(term) if term.parks => return,
+            Some(_) if !link.stands(Guard::OwnerTakesAll) => return,
+            Some(_) => true,
+            None if self.wish != Wish::Contend => return,
+            None if !link.stands(Guard::LooksBeforeTaking) => true,
+            None if self.would_decide(link, is_taken).is_some() => {
+                if !link.stands(Guard::OwnerTakesAll) {
+                    return;
+                }
+                true
+            }
+            None => false,
+        };
+        let mut next = None;
+        if !takes_all {
+            let vote = self.would_decide(link, is_possible);
+            let Some(vote) = vote.filter(|_| !self.disks.iter().any(is_taking)) else {
+                return;
+            };
+            let set = vote.set.unwrap_or(&self.known.set);
+            let mut voters = self
+                .disks
+                .iter()
+                .filter(|disk| set.counts(&disk.place.wwid));
+            next = voters.find(|disk| is_ready(disk)).map(|disk| disk.slot);
+        }
+        let until = now + link.times().command_bound * 2;
+        for disk in &mut self.disks {
+            if is_ready(disk) && (takes_all || next == Some(disk.slot)) {
+                disk.stand = Stand::Permitted(until);
+                link.arbiter(disk.slot, ArbiterOrder::Permit);
+            }
+        }
+    }
+
+    /// Would these disks make an owner, for all that this node knows of their logs?
+    fn would_decide(&self, link: &Link<'_>, has: impl Fn(&Disk) -> bool) -> Option<Vote<'_>> {
+        let votes = self.disks.iter().filter(|disk| has(disk));
+        let votes = votes.filter_map(|disk| {
+            let by_copy = Vote {
+                wwid: &disk.place.wwid,
+                position: self.known.position,
+                set: Some(&self.known.set),
+            };
+            if disk.seen.is_none() {
+                return Some(by_copy);
+            }
+            let vote = self.vote(link, disk)?;
+            Some(if vote.position < by_copy.position {
+                by_copy
+            } else {
+                vote
+            })
+        });
+        self.choose(link, votes.collect())
+    }
+
+    /// A disk refuses everybody else.
+    pub(super) fn holds(&mut self, link: &mut Link<'_>, index: usize, mut hold: Hold) {
+        // A hold that begins does not bridge a gap in the right of a term: another node may have been the owner in it.
+        self.disks[index].let_go(link);
+        self.keep_term(link);
+        hold.after_mark &= self.term.is_none();
+        let disk = &mut self.disks[index];
+        if disk.asked != Wish::Nothing {
+            let is_settled = false;
+            disk.stand = Stand::Held { hold, is_settled };
+        }
+    }
+
+    /// Claims the log of each disk that is held.
+    pub(super) fn read(&mut self, link: &mut Link<'_>) {
+        if self.term.as_ref().is_some_and(|term| term.parks) {
+            return;
+        }
+        for disk in &mut self.disks {
+            let Some(hold) = disk.hold() else { continue };
+            let is_due = matches!(disk.log, Log::Failed(proof) if hold.proof > proof);
+            if is_due || disk.log == Log::Closed {
+                (disk.log, disk.ticket) = (Log::Reading, link.new_ticket());
+                let claim = LogClaim {
+                    ticket: disk.ticket,
+                    is_of_a_set: true,
+                    ..LogClaim::default()
+                };
+                link.push(Output::Claim(disk.slot, Box::new(claim)));
+            }
+        }
+    }
+
+    /// A node that is not the owner keeps its disks for one challenge at most. It releases them, and stands ready again after the
+    /// wait, like any other.
+    pub(super) fn give_back(&mut self, link: &mut Link<'_>) {
+        let holds = self.disks.iter().any(|disk| disk.hold().is_some());
+        if !holds || self.term.is_some() || !link.stands(Guard::GivesBack) {
+            self.short_since = None;
+            return;
+        }
+        let times = link.times();
+        let since = *self.short_since.get_or_insert(link.at());
+        if link.at() < since + times.challenge_wait + times.defend_interval {
+            return;
+        }
+        self.short_since = None;
+        for disk in self.disks.iter_mut().filter(|disk| disk.hold().is_some()) {
+            disk.let_go(link);
+            disk.asked = Wish::Nothing;
+            link.arbiter(disk.slot, ArbiterOrder::Withdraw);
+        }
+    }
+}

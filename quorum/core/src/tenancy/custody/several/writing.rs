@@ -1,0 +1,302 @@
+//! One log on several disks: what each is given, and when a record is done.
+//!
+//! ```text
+//!   adopt ─► the node appends its epoch ─► claim that on a majority ─► each disk: the base, unless it has that; then the records
+//!                                                                        a disk that joins later: the claim, the durable state, the rest
+//! ```
+//!
+//! Invariants:
+//! * nothing is written anywhere before a majority of the disks that were read has the claim of the epoch. So every later owner
+//!   chooses a higher one, and its log ranks above all records of this one that were not done;
+//! * a disk gets another state in one atomic step, and never one that lacks what was done with its help;
+//! * what a disk has acknowledged counts only as long as its hold and its handle last.
+
+use super::super::guards::Guard;
+use super::super::io::{LogJob, LogNews};
+use super::super::link::Link;
+use super::Several;
+use super::changing::Announcement;
+use super::choice::{agreed, decides};
+use super::disk::{Log, Progress, Stand};
+use crate::database::{Database, What};
+use crate::ids::{Epoch, Position};
+use crate::update::{Bytes, Record};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// A disk that is this many records behind is given no more of them, and joins again later: its queue has a bound.
+const LAG_MAX: u64 = 100_000;
+
+/// The log of this term, from its adoption on.
+#[derive(Debug)]
+pub(super) struct Writing {
+    /// What the records follow, until the node's epoch is durable. From then on that is the node's copy.
+    base: Option<Box<Database>>,
+    /// No record of an epoch above this one is written before its claim.
+    epoch: Epoch,
+    /// The node has begun that epoch; before that it is the highest one that was found.
+    is_own: bool,
+    /// Records that wait for the claim.
+    waiting: Vec<Record>,
+    /// Records behind the base that the disks were given.
+    sent: VecDeque<Record>,
+    /// What the node has been told is done.
+    done: Position,
+}
+
+impl Writing {
+    /// Is the node's copy exactly what is done, and fit to be written?
+    fn has_copy(&self, link: &mut Link<'_>) -> bool {
+        let is_done = link.node.has_begun() && link.node.copy().position() == self.done;
+        self.base.is_none() && is_done && link.node.has_sound_copy(link.now)
+    }
+}
+
+impl Several {
+    /// The node goes on from the log of this disk.
+    pub(super) fn adopt(&mut self, link: &mut Link<'_>, wwid: &str) {
+        let Some(log) = self.disk(wwid).and_then(|disk| disk.seen.clone()) else {
+            return;
+        };
+        for disk in self.disks.iter_mut().filter(|disk| disk.log == Log::Read) {
+            disk.log = Log::Written(Progress::default());
+        }
+        self.writing = Some(Writing {
+            base: Some(log.database.clone()),
+            epoch: self.highest,
+            is_own: false,
+            waiting: Vec::new(),
+            sent: VecDeque::new(),
+            done: log.database.position(),
+        });
+        (self.node_waits, self.is_stale) = (false, true);
+        let is_final = !link.stands(Guard::CopyWaitsForTheEpoch);
+        let above = Some(self.highest);
+        link.node.adopt(link.now, *log.database, 0, above, is_final);
+    }
+
+    /// A copy was ahead of all logs, and the node goes on from that. It asks for no other checkpoint, since it never hears of a full log.
+    pub(super) fn go_on_from(&mut self, link: &mut Link<'_>, upto: Position, database: Bytes) {
+        let (Some(writing), Some(term)) = (&mut self.writing, &mut self.term) else {
+            return;
+        };
+        if let Some(base) = &mut writing.base
+            && let Ok(database) = Database::from_bytes(&database.0)
+        {
+            if let Some(set) = &database.views().cluster.disks {
+                term.voters = set.clone();
+            }
+            (**base, writing.done) = (database, upto);
+        }
+        link.node.checkpointed(link.now, upto);
+    }
+
+    pub(super) fn append(&mut self, link: &mut Link<'_>, record: Record) {
+        let (Some(writing), Some(term)) = (&mut self.writing, &mut self.term) else {
+            return;
+        };
+        if term.parks {
+            return;
+        }
+        let transaction = record.transaction();
+        term.voters.follow(transaction);
+        let epoch = transaction.position.epoch;
+        if matches!(transaction.what, What::Epoch { .. }) && epoch > writing.epoch {
+            (writing.epoch, writing.is_own) = (epoch, true);
+            self.highest = self.highest.max(epoch);
+            for disk in self.disks.iter().filter(|disk| disk.progress().is_some()) {
+                link.log(disk.slot, LogJob::ClaimEpoch(epoch));
+            }
+        }
+        writing.waiting.push(record);
+    }
+
+    /// Every log is read anew before anything more is written.
+    pub(super) fn stop_writing(&mut self, link: &mut Link<'_>) {
+        if self.writing.take().is_none() {
+            return;
+        }
+        self.announcement = Announcement::None;
+        for disk in &mut self.disks {
+            if disk.progress().is_some() && disk.stand != Stand::Parking {
+                disk.close(link);
+            }
+        }
+    }
+
+    fn begin_again(&mut self, link: &mut Link<'_>, why: &str) {
+        self.stop_writing(link);
+        link.node.begin_again(link.now, why);
+    }
+
+    pub(super) fn hear_of_log(&mut self, link: &mut Link<'_>, index: usize, news: LogNews) {
+        let disk = &mut self.disks[index];
+        match (&mut disk.log, news) {
+            (_, LogNews::Ended(why)) => disk.fail(link, why),
+            (Log::Reading, LogNews::Opened { state, .. }) => {
+                disk.log = Log::Read;
+                self.has_read(link, index, state);
+            }
+            (Log::Written(progress), LogNews::EpochClaimed(epoch)) => progress.claimed = epoch,
+            (Log::Written(progress), LogNews::Durable(upto)) => {
+                progress.has = Some(upto);
+                disk.report(link, None);
+                self.count(link);
+            }
+            (Log::Written(progress), LogNews::Checkpointed(upto)) => {
+                (progress.has, progress.stores) = (progress.has.max(Some(upto)), false);
+                disk.report(link, None);
+            }
+            (Log::Written(_), LogNews::WantsCheckpoint) => self.checkpoint(link, index),
+            (Log::Written(progress), LogNews::Full(first)) => {
+                let base = self.writing.as_ref().map(|writing| writing.done);
+                let full = base.map(|base| (first, base));
+                if std::mem::replace(&mut progress.full, full) == full {
+                    return disk.fail(link, "its log is too small".into());
+                }
+                (progress.has, progress.has_base) = (None, false);
+            }
+            _ => {}
+        }
+    }
+
+    /// Reports to the node what a majority has.
+    fn count(&mut self, link: &mut Link<'_>) {
+        let Some(term) = &self.term else { return };
+        let has = |wwid: &str| self.disk(wwid)?.progress()?.has;
+        let done = if link.stands(Guard::DoneOnAMajority) {
+            agreed(link, &term.voters, has)
+        } else {
+            term.voters
+                .voters()
+                .filter_map(|disk| has(&disk.wwid))
+                .max()
+        };
+        let (Some(done), Some(writing)) = (done, &mut self.writing) else {
+            return;
+        };
+        if done <= writing.done {
+            return;
+        }
+        link.node.durable(link.now, done);
+        if link.node.has_begun() {
+            (writing.base, writing.done) = (None, done);
+            let is_done = |record: &mut Record| record.position() <= done;
+            while writing.sent.pop_front_if(is_done).is_some() {}
+        }
+    }
+
+    fn checkpoint(&mut self, link: &mut Link<'_>, index: usize) {
+        let Some(writing) = &self.writing else { return };
+        let disk = &mut self.disks[index];
+        if let Log::Written(progress) = &mut disk.log
+            && progress.has_base
+            && !progress.stores
+            && writing.has_copy(link)
+        {
+            progress.stores = true;
+            let copy = link.node.copy().database();
+            let job = LogJob::Checkpoint(copy.position(), Bytes(Arc::new(copy.to_bytes())));
+            link.log(disk.slot, job);
+        }
+    }
+
+    pub(super) fn write(&mut self, link: &mut Link<'_>) {
+        let (Some(writing), Some(term)) = (&self.writing, &self.term) else {
+            return;
+        };
+        if term.parks {
+            return;
+        }
+        let is_written = |wwid: &str| self.disk(wwid).is_some_and(|one| one.progress().is_some());
+        if !decides(link, &term.voters, is_written) {
+            return self.begin_again(link, "too few quorum disks take the log");
+        }
+        // A node that held a disk which this one has only just read has claimed more there, and has not come to anything.
+        if writing.is_own && self.highest > writing.epoch {
+            return self.begin_again(link, "a quorum disk knows of a higher epoch");
+        }
+        if writing.base.is_none() && writing.waiting.is_empty() {
+            let (epoch, done) = (writing.epoch, writing.done);
+            for disk in &mut self.disks {
+                let has = disk.progress().and_then(|progress| progress.has);
+                if disk.log == Log::Read {
+                    disk.log = Log::Written(Progress::default());
+                    link.log(disk.slot, LogJob::ClaimEpoch(epoch));
+                } else if has.is_some_and(|has| has.place + LAG_MAX < done.place) {
+                    disk.fail(link, "it is too slow".into());
+                }
+            }
+        }
+        self.release_records(link);
+    }
+
+    /// Once a majority has the claim, each disk gets what it lacks.
+    pub(super) fn release_records(&mut self, link: &mut Link<'_>) {
+        let (Some(writing), Some(term)) = (&self.writing, &self.term) else {
+            return;
+        };
+        // A change of the set does not end the claim: the disks that it adds have this epoch's records.
+        let is_claimed = writing
+            .sent
+            .back()
+            .map_or(writing.done, Record::position)
+            .epoch
+            == writing.epoch;
+        let has_claim = |wwid: &str| {
+            let progress = self.disk(wwid).and_then(|disk| disk.progress());
+            progress.is_some_and(|progress| progress.claimed >= writing.epoch)
+        };
+        let is_claimed = is_claimed || decides(link, &term.voters, has_claim);
+        if !writing.is_own || !is_claimed && link.stands(Guard::ClaimComesFirst) {
+            return;
+        }
+        for index in 0..self.disks.len() {
+            if self.disks[index]
+                .progress()
+                .is_some_and(|one| !one.has_base)
+            {
+                self.give_base(link, index);
+            }
+        }
+        let Some(writing) = self.writing.as_mut().filter(|one| !one.waiting.is_empty()) else {
+            return;
+        };
+        for disk in &self.disks {
+            if disk.progress().is_some_and(|progress| progress.has_base) {
+                link.log(disk.slot, LogJob::Append(writing.waiting.clone()));
+            }
+        }
+        writing.sent.extend(writing.waiting.drain(..));
+    }
+
+    /// Brings a disk to the state that the records follow, and gives it those.
+    fn give_base(&mut self, link: &mut Link<'_>, index: usize) {
+        let Some(writing) = &self.writing else { return };
+        if writing.base.is_none() && !writing.has_copy(link) {
+            return;
+        }
+        let disk = &mut self.disks[index];
+        let Log::Written(progress) = &mut disk.log else {
+            return;
+        };
+        let base = writing.base.as_deref();
+        let base = base.unwrap_or(link.node.copy().database());
+        let is_same =
+            |log: &Database| log.standing() == base.standing() && log.digest() == base.digest();
+        let has_it = disk.seen.take().is_some_and(|log| is_same(&log.database));
+        (progress.has_base, self.is_stale) = (true, true);
+        if has_it || !link.stands(Guard::JoinerGetsAll) {
+            progress.has = Some(base.position());
+            disk.report(link, None);
+        } else {
+            progress.stores = true;
+            let job = LogJob::Replace(base.position(), Bytes(Arc::new(base.to_bytes())));
+            link.log(disk.slot, job);
+        }
+        if !writing.sent.is_empty() {
+            let records = writing.sent.iter().cloned().collect();
+            link.log(disk.slot, LogJob::Append(records));
+        }
+    }
+}

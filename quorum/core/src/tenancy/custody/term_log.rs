@@ -1,0 +1,230 @@
+//! The log of one disk for one term: how jobs become writes of `qlog`, and what comes of them.
+//!
+//! The storage is the driver's: a disk for the service, memory for the simulator. After an error the handle takes nothing more.
+
+use super::super::Written;
+use super::io::{LogClaim, LogJob, LogNews, LogState};
+use crate::database::{Database, Transaction};
+use crate::ids::{Epoch, Position};
+use crate::update::Record;
+use qlog::{Entry, Log, Lsn, OpenError, Recovered, Replay, Storage, WriteError};
+
+/// The object of the log in which a disk of a set keeps the highest epoch that was claimed on it: eight bytes, big-endian.
+const CLAIMED: &str = "claimed-epoch";
+
+/// A log that is read back: a checkpoint and the transactions behind it make the database.
+#[derive(Debug, Default)]
+pub struct Replayed {
+    database: Database,
+    last: Lsn,
+    /// What was no transaction that follows the one before it.
+    wrong: Option<String>,
+}
+
+impl Replayed {
+    /// What a log says that was only read; none when it is not whole.
+    pub fn seen<S: Storage>(self, log: &Recovered<S>) -> Option<LogState> {
+        let claimed = claimed(log.object(CLAIMED)).ok()?;
+        self.wrong.is_none().then(|| LogState {
+            database: Box::new(self.database),
+            claimed,
+        })
+    }
+
+    fn note(&mut self, wrong: String) {
+        self.wrong.get_or_insert(wrong);
+    }
+}
+
+impl Replay for Replayed {
+    fn checkpoint(&mut self, upto: Lsn, state: &[u8]) {
+        self.last = upto;
+        match Database::from_bytes(state) {
+            Ok(database) => self.database = database,
+            Err(damaged) => self.note(format!("its checkpoint up to record {upto}: {damaged}")),
+        }
+    }
+
+    fn record(&mut self, entry: Entry<'_>) {
+        self.last = entry.lsn;
+        if self.wrong.is_some() {
+            return;
+        }
+        let transaction: Transaction = match minicbor::decode(entry.bytes) {
+            Ok(transaction) => transaction,
+            Err(why) => return self.note(format!("record {}: {why}", entry.lsn)),
+        };
+        if let Err(misfit) = self.database.follow(&transaction) {
+            self.note(format!("record {}: {misfit}", entry.lsn));
+        }
+    }
+}
+
+fn claimed(object: Result<Option<Vec<u8>>, OpenError>) -> Result<Epoch, String> {
+    let Some(bytes) = object.map_err(|why| why.to_string())? else {
+        return Ok(Epoch(0));
+    };
+    let number = bytes.try_into().ok().map(u64::from_be_bytes);
+    let number = number.filter(|number| *number < Position::HIGHEST);
+    number
+        .map(Epoch)
+        .ok_or_else(|| format!("its object {CLAIMED} is no epoch"))
+}
+
+/// A log that is this node's.
+#[derive(Debug)]
+pub struct TermLog<S> {
+    log: Log<S>,
+    /// What is in it, and may come next.
+    written: Written<Lsn>,
+    /// Its last record.
+    last: Lsn,
+    /// Something is behind the last transaction.
+    is_sealed: bool,
+    has_ended: bool,
+}
+
+impl<S: Storage> TermLog<S> {
+    /// Begins with a log that was just claimed. What the claim brings comes first, if that is missing there.
+    ///
+    /// # Errors
+    /// Why the log cannot be used, for [`LogNews::Ended`].
+    pub fn begin(log: Log<S>, read: Replayed, claim: LogClaim) -> Result<(Self, LogNews), String> {
+        if let Some(wrong) = read.wrong {
+            return Err(format!("the log is whole, but {wrong}"));
+        }
+        let mut database = Box::new(read.database);
+        if let Some(brought) = claim.brought.filter(|one| one.is_missing_in(&database)) {
+            let stored = log.checkpoint(read.last, &brought.database.to_bytes());
+            stored.map_err(|why| why.to_string())?;
+            database = brought.database;
+        }
+        let claimed = if claim.is_of_a_set {
+            claimed(log.object(CLAIMED))?
+        } else {
+            Epoch(0)
+        };
+        let written = Written::new((database.position(), read.last), claim.wwid);
+        let opened = LogNews::Opened {
+            state: LogState { database, claimed },
+            claims: log.epoch().0,
+            incarnation: log.incarnation(),
+        };
+        let term = Self {
+            log,
+            written,
+            last: read.last,
+            is_sealed: true,
+            has_ended: false,
+        };
+        Ok((term, opened))
+    }
+
+    /// The handle takes nothing more, and the driver drops it.
+    pub const fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// Is [`Self::seal`] worth a write?
+    pub const fn wants_seal(&self) -> bool {
+        !self.is_sealed
+    }
+
+    /// Seals the last transaction: damage to it can be told from a torn write then, and the next owner need not flush it.
+    pub fn seal(&mut self) -> Option<LogNews> {
+        self.is_sealed = true;
+        let failed = self.log.seal().err()?;
+        Some(self.end(failed.to_string()))
+    }
+
+    /// What comes of this job when there is no log.
+    pub fn without_log(job: &LogJob) -> Option<LogNews> {
+        (*job == LogJob::Park).then(|| LogNews::Ended("there is no log to park".into()))
+    }
+
+    /// Carries out a job. `is_settled`: every earlier holder has stopped what the disk cannot fence.
+    pub fn perform(&mut self, job: LogJob, is_settled: bool) -> Vec<LogNews> {
+        let done = match job {
+            LogJob::Append(records) => return self.append(&records),
+            LogJob::Checkpoint(upto, database) => match self.written.place_of(upto) {
+                Some(lsn) => self.store(lsn, upto, &database.0),
+                None => Err(format!("no record of this log is at {upto}")),
+            },
+            LogJob::Replace(upto, database) => {
+                self.written = Written::new((upto, self.last), None);
+                self.store(self.last, upto, &database.0)
+            }
+            LogJob::ClaimEpoch(epoch) => {
+                let stored = self.log.put_object(CLAIMED, &epoch.0.to_be_bytes());
+                let stored = stored.map_err(|why| why.to_string());
+                stored.map(|()| LogNews::EpochClaimed(epoch))
+            }
+            // A node that reads the mark does not wait for an earlier holder.
+            LogJob::Park if !is_settled => Err(
+                "not the owner yet: what the disk cannot fence may still run on a node before this one"
+                    .into(),
+            ),
+            LogJob::Park => {
+                self.has_ended = true;
+                // A mark whose write failed may have arrived, so the disk counts as parked all the same.
+                let _sent = self.log.park();
+                Ok(LogNews::MarkSent)
+            }
+            LogJob::Close => {
+                self.has_ended = true;
+                return Vec::new();
+            }
+        };
+        vec![done.unwrap_or_else(|why| self.end(why))]
+    }
+
+    fn store(&self, lsn: Lsn, upto: Position, database: &[u8]) -> Result<LogNews, String> {
+        let stored = self.log.checkpoint(lsn, database);
+        stored.map_err(|why| why.to_string())?;
+        Ok(LogNews::Checkpointed(upto))
+    }
+
+    /// All of them in one write.
+    fn append(&mut self, records: &[Record]) -> Vec<LogNews> {
+        let (mut last, mut full) = (None, None);
+        for record in records {
+            let transaction = record.transaction();
+            if !self.written.takes(transaction) {
+                continue;
+            }
+            match self.log.append(record.bytes()) {
+                Ok(ticket) => {
+                    self.written.appended(transaction, ticket.lsn);
+                    self.last = ticket.lsn;
+                    last = Some((record.position(), ticket));
+                }
+                Err(WriteError::Full { .. }) => {
+                    self.written.has_no_room_for(transaction);
+                    full = Some(record.position());
+                }
+                Err(why) => return vec![self.end(why.to_string())],
+            }
+        }
+        let mut news = Vec::new();
+        if let Some((position, ticket)) = last {
+            self.is_sealed = false;
+            if let Err(why) = self.log.commit(ticket) {
+                return vec![self.end(why.to_string())];
+            }
+            news.push(LogNews::Durable(position));
+        }
+        if self.written.has_left() {
+            self.has_ended = true;
+        } else if let Some(first) = full {
+            news.push(LogNews::Full(first));
+        } else if self.log.position().wants_checkpoint {
+            news.push(LogNews::WantsCheckpoint);
+        }
+        news
+    }
+
+    const fn end(&mut self, why: String) -> LogNews {
+        self.has_ended = true;
+        LogNews::Ended(why)
+    }
+}
