@@ -1,68 +1,15 @@
-//! The driver of arbitration on each host: the shipped machine, a new one for each term, as the service has it.
+//! The driver of arbitration on each host: the shipped machine, a new one for each term, when the shipped [`Contention`] says so.
 
 use super::World;
 use super::step::Step;
 use crate::arbitration::disk::Nexus;
 use quorum_core::Instant;
 use quorum_core::arbitration::{
-    Arbitration, CommandId, Config, Event, Input, KeyParts, Mode, NodeNumber, Output, Status,
-    Stopped,
+    Arbitration, CommandId, Config, Event, Input, NodeNumber, Output, Stopped,
 };
-use quorum_core::membership::DiskNews;
+use quorum_core::tenancy::custody::{self, ArbiterOrder, Contention, Hold, News, Slot, Turn};
 use scsi::reservation::{Answer, Exchange, Key, Uncertainty, Verb};
-use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// How soon a start that failed is tried again.
-const AGAIN: Duration = Duration::from_millis(100);
-/// How soon after a refusal.
-const AFTER_REFUSAL: Duration = Duration::from_secs(5);
-/// How many serials a machine is given at once.
-const SERIALS: u32 = 1000;
-
-/// Those of a host: one for the quorum disk, one more on the way to another one, and those that still give a disk back.
-pub(super) struct Contenders {
-    all: BTreeMap<u64, Contender>,
-    pub(super) present: u64,
-    pub(super) next: Option<u64>,
-    /// So many there have been since its service started.
-    started: u64,
-    /// Counts the machines of all of them: answers to an earlier one are nobody's.
-    terms: u64,
-    next_serial: u32,
-}
-
-/// A host's way to own a disk.
-#[derive(Default)]
-pub(super) struct Contender {
-    /// Which of the world's disks.
-    pub(super) disk: usize,
-    pub(super) wanted: bool,
-    /// It only stands in line: how that ends is nobody's news.
-    in_line: bool,
-    /// It gives the disk back, and contends for it never again.
-    leaves: bool,
-    machine: Option<Arbitration>,
-    /// Its last machine has just stopped: the next one comes a little later.
-    rests: bool,
-    /// Which machine it is.
-    term: u64,
-    /// By the node's clock.
-    pub(super) proved_until: Instant,
-    /// The disk refuses everybody else.
-    pub(super) held: bool,
-    pub(super) key: Option<Key>,
-    fed_at: Instant,
-}
-
-/// What a contender says.
-pub(super) enum Says {
-    News(DiskNews),
-    /// Whatever the disk cannot fence may start.
-    Owned,
-    /// Another node has registered, and a network leads to it or not.
-    Challenged(bool),
-}
 
 /// A command on its way to the disk.
 pub(super) struct Sent {
@@ -81,195 +28,102 @@ pub(super) const fn nexus(number: u8) -> Nexus {
     Nexus(number as u32)
 }
 
-impl Default for Contenders {
-    fn default() -> Self {
-        Self {
-            all: BTreeMap::from([(1, Contender::default())]),
-            present: 1,
-            next: None,
-            started: 1,
-            terms: 0,
-            next_serial: 0,
-        }
-    }
-}
-
-impl Contenders {
-    pub(super) fn present(&self) -> &Contender {
-        &self.all[&self.present]
-    }
-
-    pub(super) fn get(&self, which: u64) -> Option<&Contender> {
-        self.all.get(&which)
-    }
-
-    /// The next process begins at this disk.
-    pub(super) fn begin_at(&mut self, disk: usize) {
-        if let Some(contender) = self.all.get_mut(&self.present) {
-            contender.disk = disk;
-        }
-    }
-
-    /// Its process is gone. What its clerk has written down is not.
-    pub(super) fn die(&mut self) {
-        *self = Self {
-            terms: self.terms,
-            next_serial: self.next_serial,
-            ..Self::default()
-        };
-    }
-
-    /// One more, for this disk: its number.
-    pub(super) fn add(&mut self, disk: usize) -> u64 {
-        self.started += 1;
-        let contender = Contender {
-            disk,
-            ..Contender::default()
-        };
-        self.all.insert(self.started, contender);
-        self.started
-    }
-
-    /// Does the service keep this one alive?
-    fn is_fed(&self, which: u64) -> bool {
-        which == self.present || self.next == Some(which)
-    }
-
-    pub(super) fn next_deadline(&self, times: &quorum_core::times::Times) -> Option<Instant> {
-        let due = self.all.iter().filter_map(|(which, contender)| {
-            let machine = contender.machine.as_ref()?;
-            let feed = self
-                .is_fed(*which)
-                .then(|| contender.fed_at + times.self_stop / 4);
-            [machine.next_deadline(), feed].into_iter().flatten().min()
-        });
-        due.min()
-    }
-
-    const fn serials(&mut self) -> (u32, u32) {
-        let first = self.next_serial + 1;
-        self.next_serial += SERIALS;
-        (first, SERIALS)
-    }
-}
-
-impl Contender {
-    /// Has every earlier owner stopped what the disk does not fence? The log takes no mark before.
-    pub(super) fn is_owner(&self) -> bool {
-        let machine = self.machine.as_ref();
-        machine.is_some_and(|machine| machine.status() == Status::Owner)
-    }
-
-    /// What its node is told of the disk that it holds.
-    pub(super) fn holding(&self, stop: Duration) -> Option<DiskNews> {
-        let machine = self.machine.as_ref().filter(|_| self.held);
-        let succession = machine.and_then(Arbitration::succession)?;
-        Some(DiskNews::Held {
-            earlier_until: succession.earlier_owner_until,
-            after_mark: succession.handed_over,
-            proof: self.proved_until - stop,
-        })
-    }
-}
-
 impl World {
-    fn contender(&mut self, number: u8, which: u64) -> Option<&mut Contender> {
-        self.host(number).contenders.all.get_mut(&which)
-    }
-
-    fn present(&self, number: u8) -> u64 {
-        self.hosts[&number].contenders.present
-    }
-
-    pub(super) fn stand_in_line(&mut self, number: u8) {
-        let which = self.present(number);
-        if let Some(contender) = self.contender(number, which) {
-            (contender.wanted, contender.in_line) = (true, true);
+    pub(super) fn order_arbiter(&mut self, number: u8, slot: Slot, order: ArbiterOrder) {
+        if order == ArbiterOrder::Leave {
+            self.close(number, slot);
         }
-        self.begin_contending(number, which);
+        self.contend(number, slot, |contention, _| contention.order(order));
     }
 
-    pub(super) fn contend(&mut self, number: u8, which: u64) {
-        if let Some(contender) = self.contender(number, which) {
-            (contender.wanted, contender.in_line) = (true, false);
+    /// Calls the contention of a slot, and carries out what it wants.
+    fn contend(&mut self, number: u8, slot: Slot, act: impl FnOnce(&mut Contention, Instant)) {
+        let now = self.shows(number);
+        let Some(one) = self.slot(number, slot) else {
+            return;
+        };
+        act(&mut one.contention, now);
+        let steps: Vec<_> = std::iter::from_fn(|| one.contention.poll_step()).collect();
+        if one.contention.is_over() {
+            self.host(number).slots.all.remove(&slot);
         }
-        self.drive(number, which, Arbitration::may_take);
-        self.begin_contending(number, which);
-    }
-
-    pub(super) fn withdraw(&mut self, number: u8, which: u64) {
-        if let Some(contender) = self.contender(number, which) {
-            contender.wanted = false;
-        }
-        self.arbiter(number, which, Input::Release);
-    }
-
-    /// It gives the disk back, and is gone then.
-    pub(super) fn leave(&mut self, number: u8, which: u64) {
-        self.withdraw(number, which);
-        if let Some(contender) = self.contender(number, which) {
-            contender.leaves = true;
-            if contender.machine.is_none() {
-                self.host(number).contenders.all.remove(&which);
+        for step in steps {
+            match step {
+                custody::Step::Start {
+                    in_line,
+                    asks_first,
+                } => self.start_arbiter(number, slot, in_line, asks_first),
+                custody::Step::MayTake => self.drive(number, slot, Arbitration::may_take),
+                custody::Step::Permit => self.drive(number, slot, Arbitration::permit),
+                custody::Step::Release => self.arbiter(number, slot, Input::Release),
+                custody::Step::Park => self.arbiter(number, slot, Input::Park),
+                custody::Step::LookForMark => self.arbiter(number, slot, Input::HandedOver),
+                custody::Step::Report(turn) => self.report_turn(number, slot, turn),
+                other => unreachable!("{other:?} is not played"),
             }
         }
     }
 
-    pub(super) fn park(&mut self, number: u8) {
-        let which = self.present(number);
-        if let Some(contender) = self.contender(number, which) {
-            contender.wanted = false;
+    fn report_turn(&mut self, number: u8, slot: Slot, turn: Turn) {
+        let news = match turn {
+            Turn::Held => self.hold(number, slot).map(News::Held),
+            Turn::Owner => self.hold(number, slot).map(News::Owner),
+            Turn::Ended(ended) => Some(News::Ended(ended)),
+            Turn::CannotContend(why) => Some(News::CannotContend(why)),
+        };
+        if let Some(news) = news {
+            self.report(number, slot, Duration::ZERO, news);
         }
-        self.arbiter(number, which, Input::Park);
     }
 
-    /// It has rested.
-    pub(super) fn contend_again(&mut self, number: u8, which: u64) {
-        if let Some(contender) = self.contender(number, which) {
-            contender.rests = false;
-        }
-        self.begin_contending(number, which);
+    fn hold(&self, number: u8, slot: Slot) -> Option<Hold> {
+        let one = self.hosts[&number].slots.all.get(&slot)?;
+        let succession = one.machine.as_ref()?.succession()?;
+        Some(Hold {
+            earlier_until: succession.earlier_owner_until,
+            after_mark: succession.handed_over,
+            proof: one.proved_until - self.times.arbitration.self_stop,
+            wwid: Some(self.disks[one.disk].wwid.clone()),
+        })
     }
 
-    fn begin_contending(&mut self, number: u8, which: u64) {
+    fn start_arbiter(&mut self, number: u8, slot: Slot, in_line: bool, asks_first: bool) {
         let (now, is_reached) = (self.shows(number), self.is_reached(number));
         let (times, mode) = (self.times.arbitration, self.mode);
-        let contenders = &mut self.host(number).contenders;
-        let Some(contender) = contenders.all.get(&which) else {
-            return;
-        };
-        if !contender.wanted || contender.rests || contender.machine.is_some() {
-            return;
-        }
+        let slots = &mut self.host(number).slots;
         // A host has one way to each disk, and whoever gives it back still uses that.
-        let disk = contender.disk;
-        let mut others = contenders.all.values();
+        let disk = slots.all[&slot].disk;
+        let mut others = slots.all.values();
         if others.any(|other| other.disk == disk && other.machine.is_some()) {
-            return self.later(AGAIN, Step::Contend(number, which));
+            return self.contend(number, slot, |contention, now| {
+                contention.has_not_started(now, "the nexus is locked".into());
+            });
         }
         let mut config = Config::new(mode, "sim", NodeNumber(number), times);
         config.policy.wait = true;
         config.policy.has_log = true;
-        contenders.terms += 1;
-        let (term, serials) = (contenders.terms, contenders.serials());
+        slots.terms += 1;
+        let (term, serials) = (slots.terms, slots.serials());
         let mut machine = Arbitration::new(config);
-        if let Some(contender) = contenders.all.get_mut(&which) {
-            if contender.in_line {
-                machine.stand_in_line();
-            }
-            contender.machine = Some(machine);
-            (contender.fed_at, contender.term) = (now, term);
+        if in_line {
+            machine.stand_in_line();
         }
-        self.drive(number, which, |machine, _| machine.is_reached(is_reached));
-        self.arbiter(number, which, Input::Start { serials });
-        self.arbiter(number, which, Input::Fed);
+        if asks_first {
+            machine.ask_first();
+        }
+        machine.is_reached(is_reached);
+        if let Some(one) = self.slot(number, slot) {
+            (one.machine, one.fed_at, one.term) = (Some(machine), now, term);
+        }
+        self.arbiter(number, slot, Input::Start { serials });
+        self.arbiter(number, slot, Input::Fed);
     }
 
     /// The service lives, and its keys say whether a network leads to it.
-    fn feed(&mut self, number: u8, which: u64) {
+    fn feed(&mut self, number: u8, slot: Slot) {
         let is_reached = self.is_reached(number);
-        self.drive(number, which, |machine, _| machine.is_reached(is_reached));
-        self.arbiter(number, which, Input::Fed);
+        self.drive(number, slot, |machine, _| machine.is_reached(is_reached));
+        self.arbiter(number, slot, Input::Fed);
     }
 
     fn is_reached(&self, number: u8) -> bool {
@@ -277,66 +131,62 @@ impl World {
         node.is_some_and(|node| node.is_reached(self.shows(number)))
     }
 
+    fn slots_of(&self, number: u8) -> Vec<Slot> {
+        self.hosts[&number].slots.all.keys().copied().collect()
+    }
+
     /// Whoever the arbiters serve is alive; and their timers.
     pub(super) fn tend_arbiters(&mut self, number: u8) {
         let now = self.shows(number);
         let often = self.times.arbitration.self_stop / 4;
-        let all: Vec<u64> = self.hosts[&number].contenders.all.keys().copied().collect();
-        for which in all {
-            let is_fed = self.hosts[&number].contenders.is_fed(which);
-            let Some(contender) = self.contender(number, which) else {
+        for slot in self.slots_of(number) {
+            let Some(one) = self.slot(number, slot) else {
                 continue;
             };
-            let Some(machine) = &contender.machine else {
+            let Some(machine) = &one.machine else {
+                self.contend(number, slot, Contention::tick);
                 continue;
             };
             let due = machine.next_deadline().is_some_and(|due| due <= now);
-            if is_fed && now.saturating_since(contender.fed_at) >= often {
-                contender.fed_at = now;
-                self.feed(number, which);
+            if now.saturating_since(one.fed_at) >= often {
+                one.fed_at = now;
+                self.feed(number, slot);
             }
             if due {
-                self.arbiter(number, which, Input::Tick);
+                self.arbiter(number, slot, Input::Tick);
             }
         }
     }
 
-    /// The host has stood still for so long.
+    /// The host has stood still.
     pub(super) fn arbiters_have_stalled(&mut self, number: u8) {
-        let all: Vec<u64> = self.hosts[&number].contenders.all.keys().copied().collect();
-        for which in all {
-            self.arbiter(number, which, Input::Stalled);
+        for slot in self.slots_of(number) {
+            self.arbiter(number, slot, Input::Stalled);
         }
     }
 
-    pub(super) fn look_for_mark(&mut self, number: u8) {
-        let which = self.present(number);
-        self.arbiter(number, which, Input::HandedOver);
+    fn arbiter(&mut self, number: u8, slot: Slot, input: Input) {
+        self.drive(number, slot, |machine, now| machine.handle(now, input));
     }
 
-    fn arbiter(&mut self, number: u8, which: u64, input: Input) {
-        self.drive(number, which, |machine, now| machine.handle(now, input));
-    }
-
-    fn drive(&mut self, number: u8, which: u64, act: impl FnOnce(&mut Arbitration, Instant)) {
+    fn drive(&mut self, number: u8, slot: Slot, act: impl FnOnce(&mut Arbitration, Instant)) {
         let now = self.shows(number);
-        let contender = self.contender(number, which);
-        let Some(machine) = contender.and_then(|contender| contender.machine.as_mut()) else {
+        let Some(machine) = self.slot(number, slot).and_then(|one| one.machine.as_mut()) else {
             return;
         };
         act(machine, now);
         let outputs: Vec<Output> = std::iter::from_fn(|| machine.poll_output()).collect();
         for output in outputs {
-            self.arbiter_wants(number, which, output);
+            self.arbiter_wants(number, slot, output);
         }
     }
 
-    fn arbiter_wants(&mut self, number: u8, which: u64, output: Output) {
+    fn arbiter_wants(&mut self, number: u8, slot: Slot, output: Output) {
         let (trip, stop) = (self.disk_trip(), self.times.arbitration.self_stop);
-        let Some(contender) = self.contender(number, which) else {
+        let Some(one) = self.slot(number, slot) else {
             return;
         };
-        let (term, disk, key) = (contender.term, contender.disk, contender.key);
+        let (term, disk, key) = (one.term, one.disk, one.key);
         let reply = |input| Step::Arbiter {
             number,
             term,
@@ -345,7 +195,7 @@ impl World {
         match output {
             Output::Perform {
                 id, verb, bound, ..
-            } => self.send(number, which, id, verb, bound),
+            } => self.send(number, slot, id, verb, bound),
             Output::ReadMark { id } => {
                 if !self.is_silent(disk, number) {
                     let mark = self.disks[disk].log.mark();
@@ -359,30 +209,29 @@ impl World {
                 self.later(trip, reply(Input::Epoch { id, still_ours }));
             }
             Output::NeedSerials => {
-                let serials = self.host(number).contenders.serials();
+                let serials = self.host(number).slots.serials();
                 self.later(Duration::from_millis(1), reply(Input::Serials { serials }));
             }
             Output::ProvedUntil(until) => {
-                contender.proved_until = until;
-                if contender.held && self.hosts[&number].contenders.next != Some(which) {
-                    let proof = until - stop;
-                    self.tell_of_disk(number, which, Says::News(DiskNews::Proved { proof }));
+                one.proved_until = until;
+                if one.held {
+                    self.report(number, slot, Duration::ZERO, News::Proved(until - stop));
                 }
             }
-            Output::Event(event) => self.hear_arbiter(number, which, &event),
+            Output::Event(event) => self.hear_arbiter(number, slot, event),
         }
     }
 
-    fn send(&mut self, number: u8, which: u64, id: CommandId, verb: Verb, bound: Duration) {
+    fn send(&mut self, number: u8, slot: Slot, id: CommandId, verb: Verb, bound: Duration) {
         let trip = self.disk_trip();
         let sent_at = self.shows(number);
-        let Some(contender) = self.contender(number, which) else {
+        let Some(one) = self.slot(number, slot) else {
             return;
         };
         let mut sent = Sent {
             number,
-            disk: contender.disk,
-            term: contender.term,
+            disk: one.disk,
+            term: one.term,
             id,
             verb,
             sent_at,
@@ -418,108 +267,61 @@ impl World {
     }
 
     pub(super) fn answer_arbiter(&mut self, number: u8, term: u64, input: Input) {
-        let mut all = self.hosts[&number].contenders.all.iter();
+        let mut all = self.hosts[&number].slots.all.iter();
         let found = all.find(|(_, one)| one.term == term && one.machine.is_some());
-        if let Some((which, _)) = found {
-            self.arbiter(number, *which, input);
+        if let Some((slot, _)) = found {
+            self.arbiter(number, *slot, input);
         }
     }
 
-    fn hear_arbiter(&mut self, number: u8, which: u64, event: &Event) {
-        match event {
-            Event::Held { key, .. } => self.holds(number, which, *key),
-            Event::Retaken { key } => self.holds(number, which, Some(*key)),
-            Event::Owner { .. } if self.mode == Mode::Spc2 => self.tell_held(number, which),
-            Event::Owner { .. } if self.present(number) != which => {
-                self.tell_of_disk(number, which, Says::Owned);
-            }
-            Event::Removed { registration, .. } => {
-                let parts = KeyParts::decode(registration.key);
-                if let Some(parts) = parts.filter(|parts| parts.node.0 != number) {
-                    self.tell_of_disk(number, which, Says::Challenged(parts.is_reached()));
-                }
-            }
-            Event::Stopped(why) => {
-                let Some(contender) = self.contender(number, which) else {
-                    return;
-                };
-                (contender.machine, contender.rests) = (None, true);
-                contender.held = false;
-                let (in_line, leaves) = (contender.in_line, contender.leaves);
-                let refused = matches!(why, Stopped::Refused(_));
-                let again = if refused { AFTER_REFUSAL } else { AGAIN };
-                if leaves {
-                    self.host(number).contenders.all.remove(&which);
-                } else {
-                    self.later(again, Step::Contend(number, which));
-                }
-                self.count(match why {
-                    Stopped::NotTaken { .. } => "term: not taken",
-                    Stopped::Refused(_) => "term: refused",
-                    Stopped::Deposed { .. } => "term: deposed",
-                    Stopped::SelfStop { .. } => "term: silent disk",
-                    Stopped::Parked => "term: parked",
-                    Stopped::Released { .. } => "term: released",
-                    Stopped::Withdrawn => "term: withdrawn",
-                });
-                self.tell(number, || format!("its arbiter stops: {why:?}"));
-                if in_line || leaves {
-                    return;
-                }
-                let news = match why {
-                    Stopped::SelfStop { .. } => DiskNews::Silent,
-                    Stopped::NotTaken { .. } | Stopped::Refused(_) | Stopped::Deposed { .. } => {
-                        DiskNews::Lost
-                    }
-                    Stopped::Parked | Stopped::Released { .. } | Stopped::Withdrawn => {
-                        DiskNews::Parked
-                    }
-                };
-                self.tell_of_disk(number, which, Says::News(news));
-            }
+    fn hear_arbiter(&mut self, number: u8, slot: Slot, event: Event) {
+        match &event {
+            // The service is not woken for them either.
+            Event::Defended { .. } => return,
+            Event::Held { key, .. } => self.holds(number, slot, *key),
+            Event::Retaken { key } => self.holds(number, slot, Some(*key)),
+            Event::Stopped(why) => self.has_stopped(number, slot, why),
             _ => {}
         }
+        self.contend(number, slot, |contention, now| {
+            contention.hear(&event);
+            if matches!(event, Event::Stopped(_)) {
+                contention.is_gone(now);
+            }
+        });
+        self.report(number, slot, Duration::ZERO, News::Event(event));
     }
 
-    fn holds(&mut self, number: u8, which: u64, key: Option<Key>) {
+    fn has_stopped(&mut self, number: u8, slot: Slot, why: &Stopped) {
+        if let Some(one) = self.slot(number, slot) {
+            (one.machine, one.held) = (None, false);
+        }
+        self.count(match why {
+            Stopped::NotTaken { .. } => "term: not taken",
+            Stopped::Refused(_) => "term: refused",
+            Stopped::Deposed { .. } => "term: deposed",
+            Stopped::SelfStop { .. } => "term: silent disk",
+            Stopped::Parked => "term: parked",
+            Stopped::Released { .. } => "term: released",
+            Stopped::Withdrawn => "term: withdrawn",
+        });
+        self.tell(number, || format!("its arbiter stops: {why:?}"));
+    }
+
+    fn holds(&mut self, number: u8, slot: Slot, key: Option<Key>) {
         self.count("held");
-        let disk = self.hosts[&number].contenders.all[&which].disk;
-        if self.disks.len() > 1 {
-            let wwid = self.disks[disk].wwid.clone();
-            self.tell(number, || format!("holds the disk {wwid}"));
-        } else {
-            self.tell(number, || "holds the disk".into());
-        }
-        let now = self.now;
-        if which == self.present(number) {
-            self.host(number).silence.own(now);
-        }
-        if let Some(contender) = self.contender(number, which) {
-            (contender.held, contender.key) = (true, key);
-            contender.in_line = false;
-        }
-        if self.mode == Mode::Persistent {
-            self.tell_held(number, which);
-        }
-    }
-
-    fn tell_held(&mut self, number: u8, which: u64) {
-        let stop = self.times.arbitration.self_stop;
-        let contender = &self.hosts[&number].contenders.all[&which];
-        if let Some(news) = contender.holding(stop) {
-            self.tell_of_disk(number, which, Says::News(news));
-        }
-    }
-
-    fn tell_of_disk(&mut self, number: u8, which: u64, says: Says) {
-        let life = self.hosts[&number].life;
-        let step = Step::Disk {
-            number,
-            life,
-            which,
-            says,
+        let Some(one) = self.slot(number, slot) else {
+            return;
         };
-        self.later(Duration::ZERO, step);
+        (one.held, one.key) = (true, key);
+        let disk = one.disk;
+        let wwid = self.disks[disk].wwid.clone();
+        self.tell(number, || format!("holds the disk {wwid}"));
+        let now = self.now;
+        let host = self.host(number);
+        if host.custody.single().is_none_or(|single| single == slot) {
+            host.silence.own(now);
+        }
     }
 
     /// A command there and back.

@@ -5,7 +5,7 @@ use super::contender::nexus;
 use super::log::Port;
 use super::transitions::Standing;
 use crate::arbitration::disk::Disk;
-use quorum_core::database::{Database, Value};
+use quorum_core::database::Database;
 use quorum_core::views::DiskPlace;
 use std::collections::BTreeSet;
 
@@ -56,7 +56,7 @@ impl World {
 
     /// The disk that this database names as the quorum disk.
     pub(super) fn quorum_disk_of(&self, database: &Database) -> usize {
-        let wwid = database.get("cluster/disk").and_then(Value::text);
+        let wwid = database.views().cluster.disk.as_deref();
         wwid.and_then(|wwid| self.disk_named(wwid)).unwrap_or(0)
     }
 

@@ -23,7 +23,6 @@
 
 use super::World;
 use super::first::{GROUPS, admission, node_name};
-use super::log::Replayed;
 use super::step::Step;
 use super::transitions::Standing;
 use crate::rng::Rng;
@@ -35,7 +34,7 @@ use quorum_core::views::DiskPlace;
 use std::time::Duration;
 
 impl World {
-    fn all(&self) -> Vec<u8> {
+    pub(super) fn all(&self) -> Vec<u8> {
         self.hosts.keys().copied().collect()
     }
 
@@ -141,7 +140,7 @@ impl World {
         }
     }
 
-    fn befalls(&mut self, name: &'static str, fault: impl FnOnce(&mut Self)) {
+    pub(super) fn befalls(&mut self, name: &'static str, fault: impl FnOnce(&mut Self)) {
         self.count(name);
         self.tell(0, || name.into());
         fault(self);
@@ -203,32 +202,33 @@ impl World {
 
     /// The power of the disk and of its owner goes, and the disk had not written everything that it had acknowledged.
     pub(super) fn lose_last_writes(&mut self, writes: usize) {
-        let owner = self.all().into_iter().find(|number| {
-            let host = &self.hosts[number];
+        let owner = self.all().into_iter().find_map(|number| {
+            let host = &self.hosts[&number];
+            let held = host.single_disk()?;
             // Whoever reads where the cluster has gone writes nothing there.
-            let is_at_it = host.contender().disk == self.quorum_disk();
+            let is_at_it = held.disk == self.quorum_disk();
             let is_owner = matches!(host.standing, Standing::Gathering | Standing::Owner);
-            let contender = host.contender();
-            let proved = contender.held && self.shows(*number) < contender.proved_until;
-            proved && (is_at_it || is_owner)
+            let proved = held.is_proved(self.shows(number));
+            (proved && (is_at_it || is_owner)).then_some((number, held.disk))
         });
-        let Some(owner) = owner else { return };
-        let disk = self.hosts[&owner].contender().disk;
+        // The set's own faults are in `sets`.
+        let Some((owner, disk)) = owner.filter(|_| !self.has_set) else {
+            return;
+        };
         self.befalls("fault: lost writes", |world| {
             world.kill(owner);
             world.disks[disk].log.lose(writes);
-            let mut left = Replayed::default();
-            if let Err(why) = qlog::open(world.disks[disk].log.clone(), &mut left) {
-                let text = format!("the log cannot be read any more: {why}");
-                world.checkers.blame(world.now, text);
-            }
-            let last = left.database.position();
+            let Some(left) = world.disks[disk].log.read() else {
+                let text = "the log cannot be read any more".to_owned();
+                return world.checkers.blame(world.now, text);
+            };
+            let last = left.position();
             // The cluster has come to this disk a moment ago, and there is nothing to lose on it yet.
-            if last == Position::START || world.quorum_disk_of(&left.database) != disk {
+            if last == Position::START || world.quorum_disk_of(&left) != disk {
                 return;
             }
             world.checkers.everywhere = world.checkers.everywhere.min(last);
-            world.truth.lose(left.database);
+            world.truth.lose(left);
         });
     }
 

@@ -1,18 +1,17 @@
 //! One host: a node's service, its files, its clock, and what runs beside it.
 
 use super::checkers::Silence;
-use super::contender::{Contender, Contenders};
 use super::monitors::Monitors;
+use super::slots::{HostDisk, Slots};
 use super::step::Step;
 use super::transitions::Standing;
-use super::writer::Writer;
 use crate::clock::Clock;
 use quorum_core::Instant;
 use quorum_core::database::Standing as Place;
 use quorum_core::ids::{Epoch, NodeNumber, Position};
 use quorum_core::membership::Datagram;
 use quorum_core::node::Node;
-use quorum_core::tenancy::disks::{Disks, Sight};
+use quorum_core::tenancy::custody::{self, Custody, Slot, Start};
 use quorum_core::update::Copy;
 use std::collections::VecDeque;
 
@@ -37,6 +36,8 @@ pub(super) struct Host {
     pub(super) standing: Standing,
     /// Where its copy was at the last look.
     pub(super) place: Place,
+    /// The same, at the last look of the checker for sets of disks.
+    pub(super) checked: Position,
     /// When its service has started, by the world's time.
     pub(super) started_at: Instant,
     /// The highest epoch that it tells others.
@@ -60,14 +61,11 @@ pub(super) struct Host {
     pub(super) stalled_at: Instant,
     /// What has come to it meanwhile.
     pub(super) held_back: Vec<Step>,
-    pub(super) contenders: Contenders,
-    /// Which disk its node takes for the quorum disk.
-    pub(super) way: Disks,
-    /// The last clean round that its node was told of.
-    pub(super) proof: Option<Instant>,
+    pub(super) slots: Slots,
+    /// What its node does with them.
+    pub(super) custody: Custody,
     /// Where its service begins when it starts.
     pub(super) seat: Seat,
-    pub(super) writer: Writer,
     pub(super) monitors: Monitors,
     /// When it is looked after next, by the world's time.
     pub(super) wakes_at: Option<Instant>,
@@ -81,6 +79,7 @@ impl Host {
             life: 0,
             standing: Standing::default(),
             place: Place::default(),
+            checked: Position::START,
             started_at: Instant::ZERO,
             epoch: Epoch(0),
             silence: Silence::default(),
@@ -93,38 +92,28 @@ impl Host {
             stalled_until: None,
             stalled_at: Instant::ZERO,
             held_back: Vec::new(),
-            contenders: Contenders::default(),
-            way: Disks::new(None),
-            proof: None,
+            slots: Slots::default(),
+            custody: Custody::new(Start::default()),
             seat: Seat::default(),
-            writer: Writer::default(),
             monitors: Monitors::default(),
             wakes_at: None,
         }
     }
 
     /// Its service is about to start.
-    pub(super) fn begin_at_its_disk(&mut self) {
-        self.way = Disks::new(self.seat.wwid.clone());
-        self.proof = None;
-        self.contenders.begin_at(self.seat.disk);
+    pub(super) fn begin_at_its_disk(&mut self, guards: custody::Guards) {
+        let start = Start {
+            came_to: self.seat.wwid.clone(),
+            ..Start::default()
+        };
+        self.custody = Custody::new(start).with_guards(guards);
+        self.checked = Position::START;
+        self.slots.add(Slot::FIRST, self.seat.disk);
     }
 
-    /// What its node knows by now, at this time of its clock; none when its service does not run.
-    pub(super) fn sight(&self, at: Instant) -> Option<Sight<'_>> {
-        let node = self.node.as_ref()?;
-        Some(Sight {
-            at,
-            role: node.role(at),
-            acts: node.lease().acts(at),
-            copy: node.copy().database(),
-            cluster: &node.views().cluster,
-        })
-    }
-
-    /// Who contends for the quorum disk.
-    pub(super) fn contender(&self) -> &Contender {
-        self.contenders.present()
+    /// What it takes for the single quorum disk; none when its service does not run, or the cluster has a set.
+    pub(super) fn single_disk(&self) -> Option<&HostDisk> {
+        self.slots.all.get(&self.custody.single()?)
     }
 
     /// Does its service run, and not stand still?

@@ -3,15 +3,11 @@
 //! `qlog` is synchronous, so what it does happens at one instant of the world. Whether the disk admits the node's writes is
 //! found out by a real write of its nexus just before.
 
-use qlog::{
-    Claim, Cluster, Entry, Fencing, Format, Log, Lsn, Owner, Proof, Replay, Storage, WriteError,
-};
+use qlog::{Claim, Cluster, Entry, Fencing, Format, Lsn, Owner, Proof, Replay, Storage};
 use quorum_core::arbitration::ParkedMark;
 use quorum_core::database::{Database, Transaction};
-use quorum_core::ids::Position;
-use quorum_core::tenancy::Written;
-use quorum_core::tenancy::disks::is_missing_in;
-use quorum_core::update::{Bytes, Record};
+use quorum_core::tenancy::custody::{LogClaim, LogJob, LogNews, LogState, Replayed, TermLog};
+use quorum_core::update::Record;
 use scsi::reservation::Key;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -120,56 +116,27 @@ impl Proof for Proved {
 
 /// The log of one term.
 pub(super) struct Open {
-    pub(super) log: Log<Port>,
-    /// Which of the world's disks it is on, and who holds that.
-    pub(super) disk: usize,
-    pub(super) contender: u64,
+    pub(super) log: TermLog<Port>,
+    port: Port,
     proof: Arc<Proved>,
-    /// What is in it, and may come next.
-    written: Written<Lsn>,
+    /// Its disk is one of a set: that it has a record says nothing yet.
+    pub(super) is_of_a_set: bool,
 }
 
-/// What a log holds.
+/// A log that is read, with the transactions behind its checkpoint.
 #[derive(Default)]
-pub(super) struct Replayed {
-    pub(super) database: Database,
-    /// Those behind the checkpoint.
-    pub(super) transactions: Vec<Transaction>,
-    last: Lsn,
-    wrong: Option<String>,
-}
+struct Noted(Replayed, Vec<Transaction>);
 
-impl Replay for Replayed {
+impl Replay for Noted {
     fn checkpoint(&mut self, upto: Lsn, state: &[u8]) {
-        self.last = upto;
-        match Database::from_bytes(state) {
-            Ok(database) => self.database = database,
-            Err(why) => self.wrong = Some(why.to_string()),
-        }
+        self.0.checkpoint(upto, state);
     }
 
     fn record(&mut self, entry: Entry<'_>) {
-        self.last = entry.lsn;
-        let transaction = match Record::from_bytes(entry.bytes) {
-            Ok(record) => record.transaction().clone(),
-            Err(why) => return self.wrong = Some(why.to_string()),
-        };
-        if let Err(why) = self.database.follow(&transaction) {
-            self.wrong = Some(why.to_string());
-        }
-        self.transactions.push(transaction);
+        let record = Record::from_bytes(entry.bytes).ok();
+        self.1.extend(record.map(|one| one.transaction().clone()));
+        self.0.record(entry);
     }
-}
-
-/// What became of records that were appended.
-#[derive(Default)]
-pub(super) struct Appended {
-    pub(super) durable: Option<Position>,
-    pub(super) full: Option<Position>,
-    pub(super) ended: Option<String>,
-    pub(super) wants_checkpoint: bool,
-    /// The cluster has gone to another disk with the last of them.
-    pub(super) has_left: bool,
 }
 
 impl Port {
@@ -216,19 +183,15 @@ impl Port {
         self.lock().admits = admits;
     }
 
-    /// A new owner reads everything, and begins an epoch of the log. What it brings comes first, if that is missing there.
+    /// A new owner reads everything, and begins an epoch of the log. With the news come the transactions behind the checkpoint.
     pub(super) fn claim(
         &self,
         (node, key): (u8, Option<Key>),
-        (disk, wwid, contender): (usize, String, u64),
         incarnation: u64,
-        brought: Option<Box<Database>>,
-    ) -> Result<(Open, Replayed), String> {
-        let mut replayed = Replayed::default();
-        let recovered = qlog::open(self.clone(), &mut replayed).map_err(|why| why.to_string())?;
-        if let Some(wrong) = replayed.wrong {
-            return Err(format!("the log is whole, but {wrong}"));
-        }
+        wanted: LogClaim,
+    ) -> Result<(Open, LogNews, Vec<Transaction>), String> {
+        let mut read = Noted::default();
+        let recovered = qlog::open(self.clone(), &mut read).map_err(|why| why.to_string())?;
         let proof = Arc::new(Proved(AtomicBool::new(true)));
         let claim = Claim {
             owner: Owner {
@@ -239,21 +202,16 @@ impl Port {
             incarnation,
         };
         let log = recovered.claim(claim).map_err(|why| why.to_string())?;
-        if let Some(brought) = brought.filter(|one| is_missing_in(&replayed.database, one)) {
-            let stored = log.checkpoint(replayed.last, &brought.to_bytes());
-            stored.map_err(|why| why.to_string())?;
-            replayed.database = *brought;
-        }
+        let is_of_a_set = wanted.is_of_a_set;
+        let (log, opened) = TermLog::begin(log, read.0, wanted)?;
         self.lock().keep();
-        let last = (replayed.database.position(), replayed.last);
         let open = Open {
             log,
-            disk,
-            contender,
+            port: self.clone(),
             proof,
-            written: Written::new(last, Some(wwid)),
+            is_of_a_set,
         };
-        Ok((open, replayed))
+        Ok((open, opened, read.1))
     }
 
     /// A copy of the medium.
@@ -272,9 +230,14 @@ impl Port {
 
     /// What it says at present.
     pub(super) fn read(&self) -> Option<Database> {
+        self.look().map(|state| *state.database)
+    }
+
+    /// The same, with the epoch that was claimed on it.
+    pub(super) fn look(&self) -> Option<LogState> {
         let mut replayed = Replayed::default();
-        let read = qlog::open(self.clone(), &mut replayed);
-        (read.is_ok() && replayed.wrong.is_none()).then_some(replayed.database)
+        let read = qlog::open(self.clone(), &mut replayed).ok()?;
+        replayed.seen(&read)
     }
 
     /// The mark of a hand-over.
@@ -304,64 +267,19 @@ impl Port {
 }
 
 impl Open {
-    /// Does the owner's proof run?
-    pub(super) fn prove(&self, proved: bool) {
-        self.proof.0.store(proved, Ordering::Relaxed);
-    }
-
-    /// All of them in one write.
-    pub(super) fn append(&mut self, port: &Port, records: &[Record]) -> Appended {
-        port.lock().replaced.push(Vec::new());
-        let mut done = Appended::default();
-        let mut last = None;
-        for record in records {
-            let transaction = record.transaction();
-            if !self.written.takes(transaction) {
-                continue;
-            }
-            match self.log.append(record.bytes()) {
-                Ok(ticket) => {
-                    self.written.appended(transaction, ticket.lsn);
-                    last = Some((record.position(), ticket));
-                }
-                Err(WriteError::Full { .. }) => {
-                    self.written.has_no_room_for(transaction);
-                    done.full = Some(record.position());
-                }
-                Err(why) => {
-                    done.ended = Some(why.to_string());
-                    return done;
-                }
-            }
-        }
-        if let Some((position, ticket)) = last {
-            match self.log.commit(ticket) {
-                Ok(()) => done.durable = Some(position),
-                Err(why) => done.ended = Some(why.to_string()),
-            }
-        }
-        done.has_left = self.written.has_left();
-        done.wants_checkpoint = done.full.is_none() && self.log.position().wants_checkpoint;
-        done
-    }
-
-    /// The database in place of the records up to there.
-    pub(super) fn checkpoint(
+    /// Carries out a job, while the owner's proof runs or not.
+    pub(super) fn perform(
         &mut self,
-        port: &Port,
-        upto: Position,
-        bytes: &Bytes,
-    ) -> Result<(), String> {
-        port.lock().keep();
-        let Some(lsn) = self.written.place_of(upto) else {
-            return Err(format!("no record of this log is at {upto}"));
-        };
-        let stored = self.log.checkpoint(lsn, &bytes.0);
-        stored.map_err(|why| why.to_string())
-    }
-
-    /// The mark of a hand-over, behind everything else.
-    pub(super) fn park(&self) -> Result<(), String> {
-        self.log.park().map(drop).map_err(|why| why.to_string())
+        job: LogJob,
+        is_proved: bool,
+        is_settled: bool,
+    ) -> Vec<LogNews> {
+        self.proof.0.store(is_proved, Ordering::Relaxed);
+        match job {
+            LogJob::Append(_) => self.port.lock().replaced.push(Vec::new()),
+            LogJob::Park | LogJob::Close => {}
+            _ => self.port.lock().keep(),
+        }
+        self.log.perform(job, is_settled)
     }
 }

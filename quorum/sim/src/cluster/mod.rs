@@ -14,8 +14,8 @@
 //! | what happens, and in which order | `world` |
 //! | what a node wants of the world around it | `service` |
 //! | what a host is beside its node | `host`, `monitors` |
-//! | the driver of arbitration, and that of the log | `contender`, `writer` |
-//! | the disks, and how a host goes from one to the next | `disks`, `way` |
+//! | what a node's custody orders of its disks; the driver of arbitration, and that of the log | `slots`; `contender`, `writer` |
+//! | the disks; sets of them | `disks`; `sets` |
 //! | a cluster that is begun anew on another disk | `recovery` |
 //! | hosts that no network leads to | `cables` |
 //! | the log on the disk, and what is in it | `log`, `truth` |
@@ -28,7 +28,7 @@
 //! | worlds as text | `script` (feature) |
 //! | what a node becomes, and how often | `transitions` |
 //!
-//! Modelled, and not shipped: the network and its connections, the monitors, the drivers between the machines, and the
+//! Modelled, and not shipped: the network and its connections, the monitors, the threads that carry out orders, and the
 //! medium, which keeps what it has acknowledged unless a fault says otherwise.
 
 mod cables;
@@ -50,17 +50,18 @@ mod recovery;
 #[cfg(feature = "script")]
 pub mod script;
 mod service;
+mod sets;
+mod slots;
 mod step;
 #[cfg(test)]
 mod tests;
 mod transitions;
 mod truth;
-mod way;
 mod world;
 mod writer;
 
 pub use growth::{Cost, Growth};
-pub use one_fault::{lives, lives_on_the_way, one_fault};
-pub use plan::{Report, run, run_on_an_honest_disk};
+pub use one_fault::{lives, lives_on_the_way, lives_with_sets, one_fault};
+pub use plan::{Report, run, run_on_an_honest_disk, seeds_with_sets};
 pub use transitions::transitions;
 pub use world::World;

@@ -8,11 +8,12 @@
 //! What is exhausted is the moment of the fault, on the shipped machines, arbitration and log. The order of what happens
 //! otherwise is that of one schedule; other orders are left to the random clusters.
 //!
-//! In the last of these lives somebody wants another quorum disk, and the faults come while the owner is on its way there, too.
+//! In the later ones of these lives somebody wants three quorum disks or another single one, and the faults come while the owner is on its way there, too.
 
 use super::World;
 use super::checkers::Checkers;
 use super::plan::{Report, mend, recovers};
+use super::sets::wish;
 use super::world::Fault;
 use crate::clock::Clock;
 use quorum_core::arbitration::Mode;
@@ -100,13 +101,13 @@ const ON_THE_WAY: &[(&str, Fault)] = &[
         world.disks[0].silent.extend([1, 2]);
     }),
     ("fault: the new disk is silent", |world| {
-        fall_silent(world, &[1]);
+        silence(world, 1, &[1]);
     }),
     ("fault: the new disk is silent", |world| {
-        fall_silent(world, &[2]);
+        silence(world, 1, &[2]);
     }),
     ("fault: the new disk is silent", |world| {
-        fall_silent(world, &[1, 2]);
+        silence(world, 1, &[1, 2]);
     }),
     ("fault: all power is lost", |world| {
         world.kill(1);
@@ -119,8 +120,27 @@ const ON_THE_WAY: &[(&str, Fault)] = &[
     }),
 ];
 
-fn fall_silent(world: &mut World, hosts: &[u8]) {
-    if let Some(disk) = world.disks.get_mut(1) {
+/// What goes wrong with one disk of a set, beside all that.
+const WITH_SETS: &[(&str, Fault)] = &[
+    ("fault: one silent disk", |world| silence(world, 0, &[1, 2])),
+    ("fault: one silent disk", |world| silence(world, 1, &[1, 2])),
+    ("fault: one silent disk", |world| silence(world, 3, &[1, 2])),
+    ("fault: nodes reach different disks", |world| {
+        silence(world, 1, &[1]);
+        silence(world, 2, &[2]);
+    }),
+    ("fault: owner dies with a disk", |world| {
+        world.kill(world.owner().unwrap_or(1));
+        silence(world, 1, &[1, 2]);
+    }),
+    ("fault: all power is lost", |world| {
+        world.kill(1);
+        world.kill(2);
+    }),
+];
+
+fn silence(world: &mut World, disk: usize, hosts: &[u8]) {
+    if let Some(disk) = world.disks.get_mut(disk) {
         disk.silent.extend(hosts);
     }
 }
@@ -132,6 +152,8 @@ enum Life {
     Ordinary,
     /// Somebody wants another quorum disk.
     OnTheWay,
+    /// Somebody wants three of them, and then another one in place of the first.
+    WithSets,
 }
 
 impl Life {
@@ -140,6 +162,7 @@ impl Life {
         let more = match self {
             Self::Ordinary => &[],
             Self::OnTheWay => ON_THE_WAY,
+            Self::WithSets => WITH_SETS,
         };
         FAULTS.iter().chain(more).copied()
     }
@@ -151,7 +174,7 @@ impl Life {
 
     fn lives(self) -> u64 {
         /// Every life begins as the one without a fault.
-        static MOMENTS: [OnceLock<u64>; 2] = [OnceLock::new(), OnceLock::new()];
+        static MOMENTS: [OnceLock<u64>; 3] = [const { OnceLock::new() }; 3];
         let moments = MOMENTS[self as usize].get_or_init(|| self.moments());
         moments * self.faults().count() as u64
     }
@@ -178,8 +201,11 @@ fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) ->
         Life::OnTheWay => Verb::WantDisk {
             disk: DiskPlace::new("wwid-2".into(), "/dev/wwid-2".into(), None),
         },
+        Life::WithSets => wish(&["wwid-1", "wwid-2", "wwid-3"], &[]),
     };
-    for verb in [first, set] {
+    let replace = wish(&["wwid-4", "wwid-2", "wwid-3"], &[]);
+    let replace = matches!(life, Life::WithSets).then_some(replace);
+    for verb in [first, set].into_iter().chain(replace) {
         let on = [1, 2].into_iter().find(|one| world.hosts[one].is_awake());
         if let Some(on) = on {
             world.ask_for(on, verb);
@@ -192,7 +218,13 @@ fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) ->
 /// So many lives there are.
 #[must_use]
 pub fn lives() -> u64 {
-    Life::Ordinary.lives() + lives_on_the_way()
+    Life::Ordinary.lives() + lives_with_sets() + lives_on_the_way()
+}
+
+/// So many of them, just before those on the way to another disk, have sets of quorum disks.
+#[must_use]
+pub fn lives_with_sets() -> u64 {
+    Life::WithSets.lives()
 }
 
 /// So many of them, the last ones, are on the way to another quorum disk.
@@ -207,7 +239,8 @@ pub fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
     let ordinary = Life::Ordinary.lives();
     let (life, number) = match number.checked_sub(ordinary) {
         None => (Life::Ordinary, number),
-        Some(rest) => (Life::OnTheWay, rest),
+        Some(rest) if rest < lives_with_sets() => (Life::WithSets, rest),
+        Some(rest) => (Life::OnTheWay, rest - lives_with_sets()),
     };
     let count = life.faults().count() as u64;
     let which = usize::try_from(number % count).unwrap_or(0);

@@ -49,6 +49,9 @@ impl World {
         {
             return None;
         }
+        if let Verb::WantDisks { disks, spares, .. } = &verb {
+            self.prepare_set(disks.iter().chain(spares));
+        }
         let node = self.hosts[&number].node.as_ref()?;
         let known = node.copy().position();
         let mut random = [0; 16];

@@ -25,6 +25,8 @@ const DRIFT_PPM: u32 = 10_000;
 const GRANTS_COME_AGAIN: u64 = 64;
 /// In one world of so many the cluster goes to other quorum disks.
 const GOES_PLACES: u64 = 8;
+/// In one world of as many it has sets of them.
+const HAS_SETS: u64 = 2;
 /// Cables have numbers of their own, whatever the seed is.
 const CABLES: u64 = 0x6361_626c_6573;
 /// So many leases long things go wrong.
@@ -84,6 +86,11 @@ pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
     live(seed, rng, world, tells)
 }
 
+/// The seeds from this one on whose clusters have sets of quorum disks.
+pub fn seeds_with_sets(from: u64) -> impl Iterator<Item = u64> {
+    (from..).filter(|seed| seed % GOES_PLACES == HAS_SETS)
+}
+
 fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     // In some worlds a memory goes wrong now and then. They draw from numbers of their own: the other worlds know nothing of it.
     let mut memory = Rng(!seed);
@@ -94,6 +101,7 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     // The same goes for the worlds in which somebody wants other disks.
     let mut way = Rng(seed.rotate_left(32));
     world.goes_places = seed % GOES_PLACES == GOES_PLACES - 1;
+    let has_sets = seed % GOES_PLACES == HAS_SETS;
     // And for those in which cables are pulled out.
     let mut cables = Rng(seed.rotate_left(16) ^ CABLES);
     let pulls = cables.chance(250);
@@ -108,7 +116,9 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
             let one = 1 + memory.below(world.hosts.len() as u64);
             world.spoil_memory(u8::try_from(one).unwrap_or(1));
         }
-        if world.goes_places {
+        if has_sets {
+            world.vary_set(&mut way);
+        } else if world.goes_places {
             world.wander(&mut way);
         }
         if pulls && cables.chance(10) {

@@ -6,19 +6,12 @@ use super::step::Step;
 use super::world::Link;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::{Body, MembershipEvent, Suspicion};
-use quorum_core::node::{Answer, DiskOrder, Event, Message, Node, Output};
-use quorum_core::tenancy::disks::Input;
+use quorum_core::node::{Answer, DiskOrder, Event, Message, Output};
 use quorum_core::update::Parcel;
 use std::time::Duration;
 
 impl World {
-    pub(super) fn drain(&mut self, number: u8) {
-        while let Some(output) = self.host(number).node.as_mut().and_then(Node::poll_output) {
-            self.carry_out(number, output);
-        }
-    }
-
-    fn carry_out(&mut self, number: u8, output: Output) {
+    pub(super) fn carry_out(&mut self, number: u8, output: Output) {
         match output {
             Output::Datagram(to, datagram) => {
                 self.datagrams += 1;
@@ -33,30 +26,19 @@ impl World {
                 }
             }
             Output::Message(to, message) => self.send_message(number, &to, &message),
-            Output::Disk(order) => match order {
-                DiskOrder::StandInLine => {
-                    self.count("stands in line");
-                    self.way(number, Input::StandInLine);
-                }
-                DiskOrder::Contend => {
-                    self.count("contends");
-                    Checkers::look_at_contender(self, number);
-                    self.way(number, Input::Contend);
-                }
-                DiskOrder::Withdraw => self.way(number, Input::Withdraw),
-                DiskOrder::Park => self.park(number),
-                DiskOrder::LookForMark => self.look_for_mark(number),
-                // The next round comes within a defence interval.
-                _ => {}
-            },
-            Output::Log(order) => self.order_log(number, order),
+            Output::Disk(DiskOrder::StandInLine) => self.count("stands in line"),
+            Output::Disk(DiskOrder::Contend) => {
+                self.count("contends");
+                Checkers::look_at_contender(self, number);
+            }
+            Output::Disk(_) => {}
             Output::Monitor(order) => self.order_monitors(number, order),
             Output::Answer { ticket, answer } => {
                 if !matches!(answer, Answer::Unknown { .. }) {
                     self.answered(ticket, &answer);
                 }
             }
-            Output::Everywhere { ticket, position } => {
+            Output::Everywhere { position, .. } => {
                 self.count("everywhere");
                 self.tell(number, || format!("hears that {position} is everywhere"));
                 // What the disk has lost since is nowhere.
@@ -64,7 +46,6 @@ impl World {
                     self.checkers.everywhere = self.checkers.everywhere.max(position);
                     Checkers::look_at_all(self);
                 }
-                self.is_everywhere(number, ticket);
             }
             Output::SetAside(aside) => {
                 self.count("copy set aside");

@@ -1,13 +1,13 @@
 //! Everything that can happen in a cluster and its surroundings.
 
-use super::contender::{Says, Sent};
+use super::contender::Sent;
 use super::host::Seat;
-use super::writer::Told;
 use quorum_core::Instant;
 use quorum_core::arbitration::Input;
 use quorum_core::membership::Datagram;
 use quorum_core::node::Message;
 use quorum_core::resource::{News, Order};
+use quorum_core::tenancy::custody::{self, Slot};
 use quorum_core::views::DiskPlace;
 
 /// What is still to happen.
@@ -33,7 +33,6 @@ pub(super) enum Step {
     Monitors(u8, u64, News),
     /// They tell the service of this life what they run.
     Found(u8, u64),
-    Contend(u8, u64),
     /// A command reaches the disk.
     Effect(Sent),
     /// For the arbiter of this term.
@@ -42,19 +41,19 @@ pub(super) enum Step {
         term: u64,
         input: Input,
     },
-    /// This contender of its has said something.
+    /// This slot of its has news.
     Disk {
         number: u8,
         life: u64,
-        which: u64,
-        says: Says,
+        slot: Slot,
+        news: custody::News,
     },
-    /// This disk was looked for: the one that counts, or the next one.
+    /// This disk was looked for.
     Looked {
         number: u8,
         life: u64,
+        slot: Slot,
         place: DiskPlace,
-        is_next: bool,
     },
     /// From now on its service begins there.
     Seat {
@@ -66,12 +65,7 @@ pub(super) enum Step {
     Log {
         number: u8,
         life: u64,
-    },
-    Told {
-        number: u8,
-        life: u64,
-        handle: u64,
-        told: Told,
+        slot: Slot,
     },
     /// Whoever asked this has waited long enough.
     AskAgain(u64),
@@ -86,13 +80,11 @@ impl Step {
             | Self::Wake(number, _)
             | Self::Monitors(number, ..)
             | Self::Found(number, _)
-            | Self::Contend(number, _)
             | Self::Link(number, ..)
             | Self::Arbiter { number, .. }
             | Self::Disk { number, .. }
             | Self::Looked { number, .. }
-            | Self::Log { number, .. }
-            | Self::Told { number, .. } => Some(*number),
+            | Self::Log { number, .. } => Some(*number),
             Self::Relink(..)
             | Self::Join(_)
             | Self::Resume(_)
@@ -118,9 +110,9 @@ impl Step {
             Self::Arbiter { number, input, .. } => {
                 format!("the arbiter of {number} hears {input:?}")
             }
-            Self::Disk { number, .. } => format!("{number} hears of its disk"),
+            Self::Disk { number, news, .. } => format!("{number} hears {news:?}"),
             Self::Looked { number, place, .. } => format!("{number} has looked for {place:?}"),
-            Self::Log { number, .. } | Self::Told { number, .. } => format!("the log of {number}"),
+            Self::Log { number, .. } => format!("the log of {number}"),
             _ => "something else".into(),
         }
     }

@@ -11,6 +11,8 @@ pub(super) struct Truth {
     pub(super) lost: BTreeSet<Position>,
     /// It has lost anything at all.
     pub(super) has_lost: bool,
+    /// What was given to disks of a set, whether it came to be done or not.
+    proposed: BTreeMap<Position, Transaction>,
     /// Everything since somebody last read it; none where nobody does.
     pub(super) news: Option<Vec<Transaction>>,
 }
@@ -22,6 +24,7 @@ impl Truth {
             requests: BTreeMap::new(),
             lost: BTreeSet::new(),
             has_lost: false,
+            proposed: BTreeMap::new(),
             news: None,
         }
     }
@@ -44,6 +47,32 @@ impl Truth {
             ));
         }
         Ok(())
+    }
+
+    /// A disk of a set is given this record.
+    pub(super) fn is_proposed(&mut self, transaction: &Transaction) -> Result<(), String> {
+        let position = transaction.position;
+        let first = self.proposed.entry(position);
+        if first.or_insert_with(|| transaction.clone()) != transaction {
+            return Err(format!("two records have the position {position}"));
+        }
+        Ok(())
+    }
+
+    /// An owner of a set takes everything up to there for done: what is new of that, in order.
+    pub(super) fn way_to(&self, done: Position) -> Result<Vec<Transaction>, String> {
+        let (known, mut at, mut way) = (self.database.position(), done, Vec::new());
+        while !self.database.knows(at) {
+            let transaction = self.proposed.get(&at);
+            let transaction = transaction.ok_or_else(|| format!("nobody has written {at}"))?;
+            way.push(transaction.clone());
+            at = transaction.previous;
+        }
+        if !way.is_empty() && at != known {
+            return Err(format!("an owner goes on from {at}, and {known} was done"));
+        }
+        way.reverse();
+        Ok(way)
     }
 
     /// A new owner has read this. A record whose answer was lost may be among it.

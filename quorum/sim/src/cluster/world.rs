@@ -20,7 +20,7 @@ use quorum_core::membership::Body;
 use quorum_core::node::{Guards, Node, Now, Origin};
 use quorum_core::placement;
 use quorum_core::resource::{News, Order};
-use quorum_core::tenancy::disks;
+use quorum_core::tenancy::custody::Custody;
 use quorum_core::times::ClusterTimes;
 use quorum_core::update::Copy;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,8 +69,10 @@ pub struct World {
     /// A copy of the quorum disk that somebody has made.
     #[cfg(feature = "script")]
     pub(super) kept_disk: Vec<u8>,
-    /// The cluster goes to other disks in this world. Elsewhere a node hears that it has the disk before its log is read.
+    /// The cluster goes to other disks in this world.
     pub(super) goes_places: bool,
+    /// Somebody has wanted a set of them.
+    pub(super) has_set: bool,
     pub(super) truth: Truth,
     /// No disk answers any of these hosts.
     pub(super) silent: BTreeSet<u8>,
@@ -144,6 +146,7 @@ impl World {
             #[cfg(feature = "script")]
             kept_disk: Vec::new(),
             goes_places: false,
+            has_set: false,
             truth: Truth::new(log),
             silent: BTreeSet::new(),
             tokens: 0,
@@ -251,8 +254,7 @@ impl World {
     }
 
     pub(super) fn take(&mut self, step: Step) {
-        let whose = step.needs();
-        if let Some(number) = whose {
+        if let Some(number) = step.needs() {
             let host = self.host(number);
             if host.stalled_until.is_some() {
                 host.held_back.push(step);
@@ -301,7 +303,6 @@ impl World {
                 let found = self.hosts[&number].monitors.found();
                 self.with(number, |node, now| node.found(now, found));
             }
-            Step::Contend(number, which) => self.contend_again(number, which),
             Step::Effect(sent) => self.take_effect(sent),
             Step::Arbiter {
                 number,
@@ -314,45 +315,51 @@ impl World {
             Step::Disk {
                 number,
                 life,
-                which,
-                says,
-            } if lives(self, number, life) => self.hear_of_disk(number, which, says),
+                slot,
+                news,
+            } if lives(self, number, life) => self.hear_of_disk(number, slot, news),
             Step::Looked {
                 number,
                 life,
+                slot,
                 place,
-                is_next,
-            } if lives(self, number, life) => self.has_looked(number, place, is_next),
+            } if lives(self, number, life) => self.has_looked(number, slot, &place),
             Step::Seat { number, life, seat } if lives(self, number, life) => {
                 self.host(number).seat = seat;
             }
-            Step::Log { number, life } if lives(self, number, life) => self.write(number),
-            Step::Told {
-                number,
-                life,
-                handle,
-                told,
-            } if lives(self, number, life) => self.hear_of_log(number, handle, told),
+            Step::Log { number, life, slot } if lives(self, number, life) => {
+                self.write(number, slot)
+            }
             Step::AskAgain(ticket) => self.ask_again(ticket),
             Step::Monitors(..)
             | Step::Found(..)
             | Step::Disk { .. }
             | Step::Looked { .. }
             | Step::Seat { .. }
-            | Step::Log { .. }
-            | Step::Told { .. } => {}
-        }
-        if let Some(number) = whose.filter(|_| self.goes_places) {
-            self.way(number, disks::Input::Tick);
+            | Step::Log { .. } => {}
         }
     }
 
     /// Calls a node, carries out what it wants, and looks at what has become of it.
     pub(super) fn with(&mut self, number: u8, change: impl FnOnce(&mut Node, Now)) {
-        let now = self.time(number);
-        if let Some(node) = &mut self.host(number).node {
+        self.with_custody(number, |custody, node, now| {
             change(node, now);
+            custody.settle(node, now);
+        });
+    }
+
+    /// The same for its custody.
+    pub(super) fn with_custody(
+        &mut self,
+        number: u8,
+        change: impl FnOnce(&mut Custody, &mut Node, Now),
+    ) {
+        let now = self.time(number);
+        let host = self.host(number);
+        if let Some(node) = &mut host.node {
+            change(&mut host.custody, node, now);
         }
+        self.follow_owner_of_set(number);
         self.drain(number);
         self.note_transition(number);
         Checkers::look_at(self, number);
@@ -365,7 +372,7 @@ impl World {
     pub(super) fn arm(&mut self, number: u8) {
         let host = &self.hosts[&number];
         let Some(node) = &host.node else { return };
-        let arbiter = host.contenders.next_deadline(&self.times.arbitration);
+        let arbiter = host.slots.next_deadline(&self.times.arbitration);
         let due = [node.next_deadline(), arbiter].into_iter().flatten().min();
         let Some(due) = due else { return };
         let at = host.clock.when(due).max(self.now + SHORTEST);
@@ -416,7 +423,7 @@ impl World {
         let is_plugged_in = !self.unplugged.contains(&number);
         let host = self.host(number);
         host.life += 1;
-        host.begin_at_its_disk();
+        host.begin_at_its_disk(guards.disks);
         let origin = Origin {
             cluster: CLUSTER,
             me: NodeNumber(number),
@@ -471,12 +478,14 @@ impl World {
 
     /// Its service is gone. What runs on the host is not.
     pub(super) fn end(&mut self, number: u8) {
-        self.close(number);
+        let slots: Vec<_> = self.hosts[&number].slots.all.keys().copied().collect();
+        for slot in slots {
+            self.close(number, slot);
+        }
         let host = self.host(number);
         (host.node, host.stalled_until) = (None, None);
         host.held_back.clear();
-        host.contenders.die();
-        host.writer.die();
+        host.slots.all.clear();
         host.life += 1;
         self.note_transition(number);
         for other in self.hosts.keys().copied().collect::<Vec<_>>() {

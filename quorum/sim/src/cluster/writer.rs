@@ -1,417 +1,278 @@
-//! Each host's way to the log: what was ordered, one after the other, as the service's thread does it.
+//! Each slot's way to its log: what was ordered, one after the other, as the service's thread does it.
 
 use super::World;
 use super::checkers::Checkers;
 use super::contender::nexus;
-use super::log::{Appended, Open};
+use super::log::{Open, Port};
 use super::step::Step;
 use crate::arbitration::disk::Admission;
 use quorum_core::Instant;
+use quorum_core::arbitration::Status;
 use quorum_core::database::{Database, Transaction};
-use quorum_core::ids::Position;
-use quorum_core::node::{LogOrder, Node};
-use quorum_core::tenancy::disks::Input;
-use quorum_core::update::{Bytes, Record};
+use quorum_core::tenancy::custody::{LogClaim, LogJob, LogNews, News, Slot, TermLog};
+use quorum_core::update::Record;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 enum Job {
-    /// By which the answer is known; for whom, and what comes along to a disk that may lack it.
-    Claim(u64, u64, Option<Box<Database>>),
-    Append(Record),
-    Checkpoint(Position, Bytes),
-    Park,
+    Claim(LogClaim),
+    Log(LogJob),
 }
 
-/// The log in a host's hands.
+/// The log in a slot's hands.
 #[derive(Default)]
 pub(super) struct Writer {
     open: Option<Open>,
+    /// That of the last claim that was begun.
+    ticket: u64,
     queue: VecDeque<Job>,
     /// The first job is under way.
     works: bool,
     /// The first job has met a silent disk, and waits until then.
     gives_up_at: Option<Instant>,
-    /// Counts claims and ends: what an earlier handle says is nobody's.
-    handle: u64,
-    /// Claims that were ordered, and the one that somebody waits for.
-    claims: u64,
-    pub(super) claimed: Option<u64>,
-}
-
-impl Writer {
-    /// Its process is gone.
-    pub(super) fn die(&mut self) {
-        *self = Self {
-            handle: self.handle + 1,
-            ..Self::default()
-        };
-    }
-}
-
-/// What the log tells its node.
-pub(super) enum Told {
-    /// Everything in it, and how often it has been claimed; by which claim, and on which disk.
-    Opened(Box<Database>, u64, u64, usize),
-    Durable(Position),
-    Full(Position),
-    Ended(String),
-    Checkpointed(Position),
-    WantsCheckpoint,
-    MarkSent,
-    Seen(Box<Database>),
 }
 
 impl World {
-    pub(super) fn order_log(&mut self, number: u8, order: LogOrder) {
-        let job = match order {
-            LogOrder::Claim => return self.way(number, Input::Claim),
-            LogOrder::Append(record) => {
-                self.is_about_to_write(number, &record);
-                Job::Append(record)
-            }
-            LogOrder::Checkpoint { upto, database } => Job::Checkpoint(upto, database),
-            LogOrder::Park => Job::Park,
-            LogOrder::Close => return self.close(number),
-            LogOrder::Look => return self.look_at_log(number),
-            _ => return,
-        };
-        self.host(number).writer.queue.push_back(job);
-        self.work(number);
+    pub(super) fn claim_log(&mut self, number: u8, slot: Slot, claim: LogClaim) {
+        self.queue_job(number, slot, Job::Claim(claim));
     }
 
-    /// The log of the present disk is to be this node's.
-    pub(super) fn claim_log(&mut self, number: u8) {
-        if !self.hosts[&number].contender().held {
-            return;
+    pub(super) fn order_log(&mut self, number: u8, slot: Slot, job: LogJob) {
+        if let LogJob::Append(records) = &job
+            && self.has_set
+        {
+            let mut transactions = records.iter().map(Record::transaction);
+            let noted = transactions.try_for_each(|one| self.truth.is_proposed(one));
+            noted.unwrap_or_else(|why| self.checkers.blame(self.now, why));
         }
-        let host = &self.hosts[&number];
-        let sight = host.sight(self.shows(number));
-        let brought = sight.and_then(|sight| host.way.brought(&sight));
-        let brought = brought.cloned().map(Box::new);
-        let host = self.host(number);
-        let (present, writer) = (host.contenders.present, &mut host.writer);
-        writer.handle += 1;
-        writer.claims += 1;
-        writer.claimed = Some(writer.claims);
-        let claim = Job::Claim(writer.claims, present, brought);
-        writer.queue.push_back(claim);
-        self.work(number);
+        self.queue_job(number, slot, Job::Log(job));
+    }
+
+    fn queue_job(&mut self, number: u8, slot: Slot, job: Job) {
+        if let Some(one) = self.slot(number, slot) {
+            one.writer.queue.push_back(job);
+        }
+        self.work(number, slot);
     }
 
     /// Anybody may read the log, if the disk answers.
-    fn look_at_log(&mut self, number: u8) {
-        let disk = self.hosts[&number].contender().disk;
-        if self.is_silent(disk, number) {
+    pub(super) fn look_at_log(&mut self, number: u8, slot: Slot) {
+        let Some((disk, held)) = self.slot(number, slot).map(|one| (one.disk, one.held)) else {
             return;
+        };
+        if self.is_silent(disk, number) {
+            let bound = self.times.arbitration.command_bound;
+            return self.report(number, slot, bound, News::Seen(None));
         }
-        if let Some(database) = self.disks[disk].log.read() {
-            let owns = self.hosts[&number].contender().held;
-            self.count(if owns {
-                "log read by its owner"
-            } else {
-                "log read by a node that seeks"
-            });
-            self.log_tells(number, Told::Seen(Box::new(database)));
-        }
+        self.count(if held {
+            "log read by its owner"
+        } else {
+            "log read by a node that seeks"
+        });
+        let seen = self.disks[disk].log.look();
+        self.report(number, slot, Duration::ZERO, News::Seen(seen));
     }
 
     /// The term is over, or the service. What was sent may have taken effect, and nobody hears of it.
-    pub(super) fn close(&mut self, number: u8) {
-        let writer = &mut self.host(number).writer;
-        writer.handle += 1;
-        writer.claimed = None;
+    pub(super) fn close(&mut self, number: u8, slot: Slot) {
+        let Some(one) = self.slot(number, slot) else {
+            return;
+        };
+        let (disk, writer) = (one.disk, &mut one.writer);
         let first = writer.queue.pop_front().filter(|_| writer.works);
         writer.queue.clear();
-        let open = writer.open.take();
-        if let (Some(mut open), Some(Job::Append(record))) = (open, first)
-            && !self.is_silent(open.disk, number)
-            && self.rng.chance(500)
-        {
-            let admits = self.admits_writes_of(open.disk, number);
-            let log = self.disks[open.disk].log.clone();
-            log.admit(admits);
-            open.prove(true);
-            let goes_elsewhere = record.transaction().moves_to_disk().is_some();
-            let transaction = goes_elsewhere.then(|| record.transaction().clone());
-            if open.append(&log, &[record]).durable.is_some() && !self.disks[open.disk].is_former {
-                self.count("record landed unknown to its owner");
-                // Whoever reads it goes there at once, and nobody claims this log again.
-                if let Some(Err(why)) = transaction.map(|one| self.truth.follow(&one)) {
-                    self.checkers.blame(self.now, why);
-                }
+        let (Some(mut open), Some(Job::Log(mut job))) = (writer.open.take(), first) else {
+            return;
+        };
+        let lands = matches!(job, LogJob::Append(_)) || open.is_of_a_set && job != LogJob::Park;
+        if !lands || self.is_silent(disk, number) || !self.rng.chance(500) {
+            return;
+        }
+        let mut moves = None;
+        if let LogJob::Append(records) = &mut job {
+            records.truncate(1);
+            let first = records.first().map(Record::transaction);
+            moves = first.filter(|one| one.moves_to_disk().is_some()).cloned();
+        }
+        let log = self.admitting(disk, number);
+        let news = open.perform(job, true, false);
+        log.admit(false);
+        if matches!(news.first(), Some(LogNews::Durable(_))) && !self.disks[disk].is_former {
+            self.count("record landed unknown to its owner");
+            // Whoever reads it goes there at once, and nobody claims this log again.
+            if let Some(Err(why)) = moves.map(|one| self.truth.follow(&one)) {
+                self.checkers.blame(self.now, why);
             }
-            log.admit(false);
         }
     }
 
     /// The next job, if none is under way.
-    fn work(&mut self, number: u8) {
+    fn work(&mut self, number: u8, slot: Slot) {
         let milliseconds = self.rng.below(20);
-        let writer = &mut self.host(number).writer;
-        let Some(job) = writer.queue.front().filter(|_| !writer.works) else {
+        let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
             return;
         };
-        let takes = match job {
-            Job::Claim(..) => 100,
-            Job::Append(_) | Job::Checkpoint(..) | Job::Park => 1 + milliseconds,
+        let takes = match writer.queue.front().filter(|_| !writer.works) {
+            Some(Job::Claim(_)) => 100,
+            Some(Job::Log(_)) => 1 + milliseconds,
+            None => return,
         };
         writer.works = true;
         let takes = self.writes_take.unwrap_or(Duration::from_millis(takes));
         let life = self.hosts[&number].life;
-        self.later(takes, Step::Log { number, life });
+        self.later(takes, Step::Log { number, life, slot });
     }
 
     /// The first job has had its time.
-    pub(super) fn write(&mut self, number: u8) {
+    pub(super) fn write(&mut self, number: u8, slot: Slot) {
         let bound = self.times.arbitration.command_bound;
-        let disk = self.written_disk(number);
-        let silent = self.is_silent(disk, number);
         let (now, life) = (self.now, self.hosts[&number].life);
-        let writer = &mut self.host(number).writer;
+        let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
+            return;
+        };
+        let silent = self.is_silent(disk, number);
+        let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
+            return;
+        };
         if silent && !writer.queue.is_empty() {
             let ends = *writer.gives_up_at.get_or_insert(now + bound);
             if now < ends {
-                return self.later(bound / 4, Step::Log { number, life });
+                return self.later(bound / 4, Step::Log { number, life, slot });
             }
         }
         (writer.works, writer.gives_up_at) = (false, None);
-        let Some(job) = writer.queue.pop_front() else {
+        let Some(mut job) = writer.queue.pop_front() else {
             return; // it was closed meanwhile
         };
-        let admits = !silent && self.admits_writes_of(disk, number);
+        if let Job::Log(LogJob::Append(records)) = &mut job {
+            while let Some(Job::Log(LogJob::Append(more))) = writer.queue.front_mut() {
+                records.append(more);
+                writer.queue.pop_front();
+            }
+        }
+        let log = self.admitting(disk, number);
+        let news = match job {
+            Job::Claim(claim) => vec![self.claim(number, slot, claim)],
+            Job::Log(job) => self.perform(number, slot, job),
+        };
+        log.admit(false);
+        for news in news {
+            self.report_log(number, slot, news);
+        }
+        self.work(number, slot);
+    }
+
+    /// The log of this disk, which takes what this node writes if the disk does.
+    fn admitting(&mut self, disk: usize, number: u8) -> Port {
+        let admits = !self.is_silent(disk, number) && {
+            self.tokens += 1;
+            let unit = &mut self.disks[disk].unit;
+            let admitted = unit.accept_write(nexus(number), self.tokens, true);
+            matches!(admitted, Admission::Accepted { .. }) && unit.land_write(self.tokens)
+        };
         let log = self.disks[disk].log.clone();
         log.admit(admits);
-        match job {
-            Job::Claim(ticket, which, brought) => self.claim(number, ticket, which, brought),
-            Job::Append(record) => {
-                let mut records = vec![record];
-                let queue = &mut self.host(number).writer.queue;
-                while let Some(Job::Append(_)) = queue.front() {
-                    if let Some(Job::Append(next)) = queue.pop_front() {
-                        records.push(next);
-                    }
-                }
-                self.append(number, &records);
-            }
-            Job::Checkpoint(upto, bytes) => {
-                let proved = self.is_proved(number);
-                let Some(open) = &mut self.host(number).writer.open else {
-                    return self.work(number);
-                };
-                open.prove(proved);
-                let told = match open.checkpoint(&log, upto, &bytes) {
-                    Ok(()) => {
-                        if let Ok(database) = Database::from_bytes(&bytes.0) {
-                            self.truth.goes_on_from(database);
-                        }
-                        Told::Checkpointed(upto)
-                    }
-                    Err(why) => Told::Ended(why),
-                };
-                self.count("checkpoint");
-                self.log_tells(number, told);
-            }
-            Job::Park => {
-                let proved = self.is_proved(number);
-                let is_owner = self.hosts[&number].contender().is_owner();
-                let open = self.host(number).writer.open.take();
-                let parked = open.ok_or_else(|| String::from("there is no log to park"));
-                let parked = parked.and_then(|open| {
-                    if !is_owner {
-                        return Err("not the owner yet".into());
-                    }
-                    open.prove(proved);
-                    open.park()
-                });
-                let told = parked.map_or_else(Told::Ended, |()| Told::MarkSent);
-                self.log_tells(number, told);
-            }
-        }
-        log.admit(false);
-        self.work(number);
+        log
     }
 
-    /// The disk that the first job is about.
-    fn written_disk(&self, number: u8) -> usize {
-        let host = &self.hosts[&number];
-        let of_claim = |which| host.contenders.get(which).map(|one| one.disk);
-        let disk = match host.writer.queue.front() {
-            Some(Job::Claim(_, which, _)) => of_claim(*which),
-            _ => host.writer.open.as_ref().map(|open| open.disk),
-        };
-        disk.unwrap_or(host.contender().disk)
-    }
-
-    /// Does the disk take what this node writes?
-    fn admits_writes_of(&mut self, disk: usize, number: u8) -> bool {
-        self.tokens += 1;
-        let unit = &mut self.disks[disk].unit;
-        let admitted = unit.accept_write(nexus(number), self.tokens, true);
-        matches!(admitted, Admission::Accepted { .. }) && unit.land_write(self.tokens)
-    }
-
-    /// Is the log that this host writes its own still?
-    pub(super) fn is_proved(&self, number: u8) -> bool {
-        let host = &self.hosts[&number];
-        let which = host.writer.open.as_ref().map(|open| open.contender);
-        let which = which.unwrap_or(host.contenders.present);
-        let contender = host.contenders.get(which).filter(|one| one.held);
-        contender.is_some_and(|contender| self.shows(number) < contender.proved_until)
-    }
-
-    fn claim(&mut self, number: u8, ticket: u64, which: u64, brought: Option<Box<Database>>) {
+    fn claim(&mut self, number: u8, slot: Slot, claim: LogClaim) -> LogNews {
         let incarnation = self.rng.draw();
-        self.host(number).writer.open = None;
-        let contender = self.hosts[&number].contenders.get(which);
-        let Some(contender) = contender.filter(|contender| contender.held) else {
-            return;
+        let one = self.slot(number, slot).expect("it has just worked");
+        (one.writer.open, one.writer.ticket) = (None, claim.ticket);
+        if !one.held {
+            return LogNews::Ended("the disk is not held".into());
+        }
+        let (disk, key) = (one.disk, one.key);
+        let claimed = self.disks[disk]
+            .log
+            .claim((number, key), incarnation, claim);
+        let (open, opened, transactions) = match claimed {
+            Ok(claimed) => claimed,
+            Err(why) => return LogNews::Ended(why),
         };
-        let (disk, key) = (contender.disk, contender.key);
-        let log = self.disks[disk].log.clone();
-        let place = (disk, self.disks[disk].wwid.clone(), which);
-        let told = match log.claim((number, key), place, incarnation, brought) {
-            Ok((open, replayed)) => {
-                let claims = open.log.epoch().0;
-                self.host(number).writer.open = Some(open);
-                let names = self.quorum_disk_of(&replayed.database);
-                let read = if self.disks[disk].is_former {
-                    Ok(())
-                } else if names == disk {
-                    self.truth
-                        .is_read(&replayed.database, &replayed.transactions)
-                } else {
-                    // It counts no more. Its last record may be news to everybody.
-                    self.truth.is_left(&replayed.transactions)
-                };
-                if let Err(why) = read {
-                    self.checkers.blame(self.now, why);
+        if let LogNews::Opened { state, .. } = &opened
+            && !open.is_of_a_set
+        {
+            self.has_read(disk, &state.database, &transactions);
+        }
+        if let Some(one) = self.slot(number, slot) {
+            one.writer.open = Some(open);
+        }
+        opened
+    }
+
+    /// What a new owner finds on a single disk is true.
+    fn has_read(&mut self, disk: usize, log: &Database, transactions: &[Transaction]) {
+        let read = if self.disks[disk].is_former || log.views().cluster.disks.is_some() {
+            Ok(())
+        } else if self.quorum_disk_of(log) == disk && !self.is_past_one_disk() {
+            self.truth.is_read(log, transactions)
+        } else {
+            // It counts no more. Its last record may be news to everybody.
+            self.truth.is_left(transactions)
+        };
+        read.unwrap_or_else(|why| self.checkers.blame(self.now, why));
+    }
+
+    fn perform(&mut self, number: u8, slot: Slot, job: LogJob) -> Vec<LogNews> {
+        let now = self.shows(number);
+        let one = self.slot(number, slot).expect("it has just worked");
+        let (disk, is_proved) = (one.disk, one.is_proved(now));
+        let status = one.machine.as_ref().map(|machine| machine.status());
+        let Some(open) = &mut one.writer.open else {
+            return TermLog::<Port>::without_log(&job).into_iter().collect();
+        };
+        let news = open.perform(job.clone(), is_proved, status == Some(Status::Owner));
+        let is_of_a_set = open.is_of_a_set;
+        one.writer.open.take_if(|open| open.log.has_ended());
+        let counts = !is_of_a_set && !self.disks[disk].is_former;
+        match (&job, news.first()) {
+            (LogJob::Append(records), Some(LogNews::Durable(upto))) if counts => {
+                for record in records.iter().filter(|record| record.position() <= *upto) {
+                    self.is_done(record.transaction());
                 }
-                Told::Opened(Box::new(replayed.database), claims, ticket, disk)
             }
-            Err(why) => Told::Ended(why),
-        };
-        self.log_tells(number, told);
+            (LogJob::Checkpoint(_, bytes), Some(LogNews::Checkpointed(_))) => {
+                self.count("checkpoint");
+                if let Ok(database) = Database::from_bytes(&bytes.0) {
+                    self.truth.goes_on_from(database);
+                }
+            }
+            (LogJob::Replace(..), Some(LogNews::Checkpointed(_))) => self.count("log replaced"),
+            _ => {}
+        }
+        news
     }
 
-    fn append(&mut self, number: u8, records: &[Record]) {
-        let proved = self.is_proved(number);
-        let Some(disk) = self.hosts[&number]
-            .writer
-            .open
-            .as_ref()
-            .map(|open| open.disk)
-        else {
-            return;
-        };
-        let port = self.disks[disk].log.clone();
-        let Some(open) = &mut self.host(number).writer.open else {
-            return;
-        };
-        open.prove(proved);
-        let Appended {
-            durable,
-            full,
-            ended,
-            wants_checkpoint,
-            has_left,
-        } = open.append(&port, records);
-        if let Some(upto) = durable {
-            let counts = !self.disks[disk].is_former;
-            let written = records.iter().filter(|record| record.position() <= upto);
-            for record in written.filter(|_| counts) {
-                self.has_written(record);
-            }
-            self.log_tells(number, Told::Durable(upto));
-            if has_left {
-                self.host(number).writer.open = None;
-                return;
-            }
-        }
-        if let Some(why) = ended {
-            return self.log_tells(number, Told::Ended(why));
-        }
-        if let Some(first) = full {
-            self.count("log is full");
-            self.log_tells(number, Told::Full(first));
-        } else if wants_checkpoint {
-            self.log_tells(number, Told::WantsCheckpoint);
-        }
-    }
-
-    fn has_written(&mut self, record: &Record) {
-        if super::counts::is_failover(record.transaction()) {
+    /// Every later owner has this record.
+    pub(super) fn is_done(&mut self, transaction: &Transaction) {
+        if super::counts::is_failover(transaction) {
             self.count("failover");
         }
-        Checkers::look_at_order(self, record.transaction());
-        self.tell(record.transaction().owner.0, || {
+        Checkers::look_at_order(self, transaction);
+        self.tell(transaction.owner.0, || {
             let Transaction {
                 position,
                 who,
                 reason,
                 ..
-            } = record.transaction();
+            } = transaction;
             format!("writes {position}, {who}: {reason}")
         });
-        if let Err(why) = self.truth.follow(record.transaction()) {
+        if let Err(why) = self.truth.follow(transaction) {
             self.checkers.blame(self.now, why);
         }
     }
 
-    fn log_tells(&mut self, number: u8, told: Told) {
-        if let Told::Ended(why) = &told {
+    fn report_log(&mut self, number: u8, slot: Slot, news: LogNews) {
+        if let LogNews::Ended(why) = &news {
             self.count("log has ended");
-            self.host(number).writer.open = None;
-            let text = format!("its log has ended: {why}");
-            self.tell(number, || text);
+            self.tell(number, || format!("its log has ended: {why}"));
+        } else if matches!(news, LogNews::Full(_)) {
+            self.count("log is full");
         }
-        let (life, handle) = (self.hosts[&number].life, self.hosts[&number].writer.handle);
-        let told = Step::Told {
-            number,
-            life,
-            handle,
-            told,
-        };
-        self.later(Duration::ZERO, told);
-    }
-
-    /// The node hears of its log.
-    pub(super) fn hear_of_log(&mut self, number: u8, handle: u64, told: Told) {
-        let writer = &mut self.host(number).writer;
-        let is_present = writer.handle == handle;
-        if !self.goes_places && !is_present {
-            return;
-        }
-        match told {
-            Told::Opened(database, claims, ticket, disk) => {
-                let writer = &mut self.host(number).writer;
-                let is_wanted = writer.claimed.take_if(|claimed| *claimed == ticket);
-                if is_wanted.is_some() || !self.goes_places {
-                    let wwid = self.disks[disk].wwid.clone();
-                    let log = database;
-                    self.way(number, Input::Opened { wwid, log, claims });
-                }
-            }
-            Told::Durable(upto) => {
-                self.with(number, |node, now| node.durable(now, upto));
-                self.way(number, Input::Durable(upto));
-            }
-            Told::Full(first) => self.with(number, |node, now| node.log_full(now, first)),
-            Told::Ended(why) => {
-                let stop = self.times.arbitration.self_stop;
-                let last_proof = self.hosts[&number].contender().proved_until - stop;
-                self.way(number, Input::LogEnded { why, last_proof });
-            }
-            Told::Checkpointed(upto) => {
-                self.with(number, |node, now| node.checkpointed(now, upto));
-            }
-            Told::WantsCheckpoint => self.with(number, Node::wants_checkpoint),
-            Told::MarkSent => self.with(number, Node::mark_sent),
-            Told::Seen(database) => {
-                if !self.has_left_its_disk(number) {
-                    self.with(number, |node, now| node.log_seen(now, *database));
-                }
-            }
+        if let Some(ticket) = self.slot(number, slot).map(|one| one.writer.ticket) {
+            self.report(number, slot, Duration::ZERO, News::Log(ticket, news));
         }
     }
 }

@@ -7,6 +7,7 @@ mod reads;
 mod recovery;
 mod rest;
 mod rights;
+mod sets;
 
 pub(super) use rights::Silence;
 
@@ -51,7 +52,9 @@ impl Checkers {
     pub(super) fn look_at(world: &mut World, number: u8) {
         let reads = reads::is_no_older_than_everywhere(world, number);
         let copies = copies::is_equal_at_its_position(world, number);
-        Self::note(world, reads.into_iter().chain(copies));
+        let sets = sets::has_one_owner(world, number);
+        let done = sets::copy_has_only_what_is_done(world, number);
+        Self::note(world, [reads, copies, sets, done].into_iter().flatten());
     }
 
     /// Somebody was told that something is everywhere.

@@ -15,13 +15,16 @@ fn has_left(world: &World, number: u8) -> bool {
 
 /// Every node is at the quorum disk, and nobody waits for another one.
 fn is_left_behind(world: &World) -> Option<String> {
+    if let Some(set) = &world.truth.database.views().cluster.disks {
+        return super::sets::is_unsettled(world, set);
+    }
     let present = world.quorum_disk();
     let wwid = &world.disks[present].wwid;
     let hosts = world.hosts.iter();
-    let mut hosts =
-        hosts.filter(|(number, _)| world.belongs(**number) && !has_left(world, **number));
-    if let Some((number, host)) = hosts.find(|(_, host)| host.contender().disk != present) {
-        let other = &world.disks[host.contender().disk].wwid;
+    let hosts = hosts.filter(|(number, _)| world.belongs(**number) && !has_left(world, **number));
+    let mut at = hosts.filter_map(|(number, host)| Some((number, host.single_disk()?.disk)));
+    if let Some((number, disk)) = at.find(|(_, disk)| *disk != present) {
+        let other = &world.disks[disk].wwid;
         return Some(format!(
             "{number} is at the disk {other} after everything was healed, and the cluster is at {wwid}"
         ));

@@ -2,11 +2,11 @@
 
 use crate::cluster::World;
 use crate::cluster::first::{fingerprint, node_name};
-use crate::cluster::way::OWNER;
 use quorum_core::Instant;
 use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{DiskSince, Life, NodeNumber};
 use quorum_core::membership::{Body, Datagram, Says};
+use quorum_core::tenancy::custody::OWNER;
 use std::time::Duration;
 
 /// How long a host has heard nothing of an owner, while it listened.
@@ -97,10 +97,10 @@ pub(super) fn may_contend(world: &World, number: u8) -> Option<String> {
     // That all know it may stand in the log, and its owner has died before it heard that it does.
     let is_new = is_new(&world.truth.database)
         && !world.truth.has_lost
-        && world.disks[world.quorum_disk()]
-            .log
-            .read()
-            .is_none_or(|log| is_new(&log));
+        && world.voters().into_iter().all(|disk| {
+            let log = world.disks[disk].log.read();
+            log.is_none_or(|log| is_new(&log) || log.position() < world.truth.database.position())
+        });
     is_new.then(|| format!("{number} contends, and not all know it yet"))
 }
 

@@ -134,10 +134,12 @@ impl Script {
                 }));
             }
             "wants" => {
-                let wants = world
-                    .hosts
-                    .iter()
-                    .filter(|(_, host)| host.contender().wanted);
+                let wants = world.hosts.iter().filter(|(_, host)| {
+                    host.slots
+                        .all
+                        .values()
+                        .any(|disk| disk.contention.is_wanted())
+                });
                 let wants = wants.map(|(number, _)| super::node_name(*number));
                 return Ok(Some(wants.collect::<Vec<_>>().join(" ")));
             }

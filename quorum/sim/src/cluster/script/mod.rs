@@ -19,6 +19,7 @@
 //! from-disk N      somebody says on N that what the quorum disk has counts
 //! mend             every link works;   stall N D   the service of N stands still
 //! silent [N…] [at=DISK]   no disk, or not that one, answers these, or anybody;   answers   all do again
+//! set DISK… [spare=DISK]…   somebody wants these quorum disks;   wipe DISK   it loses its reservations, and has an empty log
 //! reset   power-loss   lose K           what becomes of the disk; it loses the last K writes, and its owner dies
 //! breaks G N WHY   hangs G N   mends G N      G fails there; leaves something behind when it stops there; does neither any more
 //! unplug N NET WHY nobody reaches N in this network
@@ -190,6 +191,18 @@ impl Script {
                 }
             }
             "answers" => world.all_disks_answer(),
+            "set" => {
+                let spare = words.settings.iter().filter(|one| one.name == "spare");
+                let spares: Vec<&str> = spare.map(|one| one.value.as_str()).collect();
+                let disks: Vec<&str> = words.plain.iter().map(String::as_str).collect();
+                let asked = self.ask(on, super::sets::wish(&disks, &spares))?;
+                let is_news = asked == "unchanged" || asked.starts_with("refused");
+                return Ok(if is_news { asked } else { String::new() });
+            }
+            "wipe" => {
+                let disk = world.disk_named(words.at(0)?);
+                world.wipe(disk.ok_or("there is no such disk")?);
+            }
             "reset" => world.reset_disk(),
             "power-loss" => world.cut_disk_power(),
             "lose" => {
@@ -423,13 +436,26 @@ fn planned_by(world: &World) -> Result<(&Database, Seen), String> {
 }
 
 fn disks(world: &World) -> String {
-    let wwid = |disk: usize| &world.disks[disk].wwid;
+    let wwid = |disk: usize| world.disks[disk].wwid.as_str();
     let up = world.hosts.iter().filter(|(_, host)| host.node.is_some());
     let up = up.map(|(number, host)| {
-        let disk = wwid(host.contender().disk);
+        let slots = host.slots.all.values();
+        let held: Vec<&str> = match host.single_disk() {
+            Some(single) => vec![wwid(single.disk)],
+            None => slots
+                .filter(|one| one.held)
+                .map(|one| wwid(one.disk))
+                .collect(),
+        };
+        let disk = if held.is_empty() {
+            "-".into()
+        } else {
+            held.join(" ")
+        };
         format!("{}: {disk}\n", node_name(*number))
     });
-    let present = format!("{}\n", wwid(world.quorum_disk()));
+    let voters: Vec<&str> = world.voters().into_iter().map(wwid).collect();
+    let present = format!("{}\n", voters.join(" "));
     std::iter::once(present).chain(up).collect()
 }
 

@@ -1,0 +1,159 @@
+//! Sets of quorum disks: what people want of them, and what goes wrong with single disks of them.
+//!
+//! | fault | what it is |
+//! |---|---|
+//! | one silent disk | for all hosts, or for one: so nodes reach different disks |
+//! | owner dies with a disk | as when the disk is on the owner's machine |
+//! | reset, power loss | of any one disk |
+//! | wiped disk | its file was lost or restored, and its server has noticed: no reservation, an empty log |
+//! | another set | one, three or five disks, new ones and ones that were removed before; with a spare or without |
+//!
+//! What does not happen: a disk of a set that forgets records and does not say so, or a second wiped disk before the first one has
+//! its log again.
+
+use super::World;
+use super::disks::QuorumDisk;
+use super::log::Port;
+use crate::rng::Rng;
+use quorum_core::change::Verb;
+use quorum_core::ids::Position;
+use quorum_core::membership::Role;
+use quorum_core::views::{DiskPlace, DiskSet};
+
+/// A world has at most this many disks: `wwid-1` and so on.
+const DISKS_MAX: u64 = 7;
+
+fn place(wwid: &str) -> DiskPlace {
+    DiskPlace::new(wwid.to_owned(), format!("/dev/{wwid}"), None)
+}
+
+/// Somebody wants these disks.
+pub(super) fn wish(disks: &[&str], spares: &[&str]) -> Verb {
+    Verb::WantDisks {
+        disks: disks.iter().copied().map(place).collect(),
+        spares: spares.iter().copied().map(place).collect(),
+        present: place("wwid-1"),
+    }
+}
+
+fn index(rng: &mut Rng, len: usize) -> usize {
+    usize::try_from(rng.below(len as u64)).unwrap_or(0)
+}
+
+impl World {
+    /// Disks that the world does not have yet get an empty log.
+    pub(super) fn prepare_set<'a>(&mut self, disks: impl Iterator<Item = &'a DiskPlace>) {
+        (self.has_set, self.goes_places) = (true, true);
+        for place in disks {
+            if self.disk_named(&place.wwid).is_none() {
+                let disk = QuorumDisk::new(place.wwid.clone(), Port::empty(), self.all());
+                self.disks.push(disk);
+            }
+        }
+    }
+
+    fn set(&self) -> Option<&DiskSet> {
+        self.truth.database.views().cluster.disks.as_ref()
+    }
+
+    /// The cluster has a set by now.
+    pub(super) fn is_past_one_disk(&self) -> bool {
+        self.has_set && self.set().is_some()
+    }
+
+    /// The disks that count.
+    pub(super) fn voters(&self) -> Vec<usize> {
+        let Some(set) = self.set() else {
+            return vec![self.quorum_disk()];
+        };
+        let present = set.present.iter();
+        present
+            .filter_map(|one| self.disk_named(&one.wwid))
+            .collect()
+    }
+
+    /// One disk of a set says nothing about what is done. That is what an owner shows to others, whichever disks have it.
+    pub(super) fn follow_owner_of_set(&mut self, number: u8) {
+        let node = self.hosts[&number].node.as_ref().filter(|_| self.has_set);
+        let orders = Role::Owner { ordering: true };
+        let owner = node.filter(|node| node.role(self.shows(number)) == orders);
+        let Some(copy) = owner.map(|node| node.copy().database()) else {
+            return;
+        };
+        if copy.views().cluster.disks.is_none() {
+            return;
+        }
+        match self.truth.way_to(copy.position()) {
+            Ok(way) => way.iter().for_each(|one| self.is_done(one)),
+            Err(why) => self.checkers.blame(self.now, why),
+        }
+    }
+
+    /// The disk has lost its file, and its server knows that.
+    pub(super) fn wipe(&mut self, disk: usize) {
+        let silent = std::mem::take(&mut self.disks[disk].silent);
+        let wwid = self.disks[disk].wwid.clone();
+        self.disks[disk] = QuorumDisk::new(wwid, Port::empty(), self.all());
+        self.disks[disk].silent = silent;
+    }
+
+    /// May one more disk be wiped without that a majority is lost for good?
+    fn survives_a_wipe(&self) -> bool {
+        let has_log = |disk: usize| {
+            let log = self.disks[disk].log.read();
+            log.is_some_and(|log| log.position() > Position::START)
+        };
+        let is_steady = |set: &DiskSet| set.present.len() > 1 && set.aim() == set.present;
+        self.set().is_some_and(is_steady) && self.voters().into_iter().all(has_log)
+    }
+
+    /// Something goes wrong with one disk, or somebody wants another set.
+    pub(super) fn vary_set(&mut self, rng: &mut Rng) {
+        let all = self.all();
+        let on = all[index(rng, all.len())];
+        let voters = self.voters();
+        let disk = voters[index(rng, voters.len())];
+        let has_few = voters.len() == 1 && rng.chance(50);
+        match rng.below(200) {
+            _ if has_few => self.want_set(rng, on),
+            0 | 1 => self.want_set(rng, on),
+            2..=25 => {
+                let those = if rng.chance(300) { all } else { vec![on] };
+                self.befalls("fault: one silent disk", |world| {
+                    world.disks[disk].silent.extend(those);
+                });
+            }
+            26..=31 => {
+                let Some(owner) = self.owner() else { return };
+                self.befalls("fault: owner dies with a disk", |world| {
+                    world.kill(owner);
+                    world.disks[disk].silent.extend(all);
+                });
+            }
+            32..=34 => self.befalls("fault: reset of the disk", |world| {
+                world.disks[disk].unit.reset();
+            }),
+            35..=37 => self.befalls("fault: power loss of the disk", |world| {
+                world.disks[disk].unit.lose_power();
+            }),
+            38 | 39 if self.survives_a_wipe() => {
+                self.befalls("fault: wiped disk", |world| world.wipe(disk));
+            }
+            _ => {}
+        }
+    }
+
+    fn want_set(&mut self, rng: &mut Rng, on: u8) {
+        let mut names: Vec<String> = (1..=DISKS_MAX).map(|n| format!("wwid-{n}")).collect();
+        let size = [1, 3, 3, 3, 3, 3, 5][index(rng, 7)];
+        let spares = usize::from(rng.chance(300));
+        let picks = (0..size + spares).map(|_| names.swap_remove(index(rng, names.len())));
+        let picked: Vec<String> = picks.collect();
+        let picked: Vec<&str> = picked.iter().map(String::as_str).collect();
+        let (disks, spares) = picked.split_at(size);
+        self.tell(on, || format!("somebody wants the disks {disks:?}"));
+        if self.ask_for(on, wish(disks, spares)).is_some() {
+            self.count("operator: another set of disks");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The disks in a host's hands: carries out what its [`Custody`](quorum_core::tenancy::custody::Custody) orders, as the service does.
+
+use super::World;
+use super::host::Seat;
+use super::step::Step;
+use super::writer::Writer;
+use quorum_core::Instant;
+use quorum_core::arbitration::Arbitration;
+use quorum_core::tenancy::custody::{Contention, LogJob, LogNews, News, Output, Slot};
+use quorum_core::times::Times;
+use quorum_core::views::DiskPlace;
+use scsi::reservation::Key;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Whoever looks for a disk that does not answer gives up after this.
+const LOOK_MAX: Duration = Duration::from_secs(2);
+/// How many serials a machine is given at once.
+const SERIALS: u32 = 1000;
+
+/// Those of one host.
+#[derive(Default)]
+pub(super) struct Slots {
+    /// They go with the service's process.
+    pub(super) all: BTreeMap<Slot, HostDisk>,
+    /// Counts the arbiters of all of them: answers to an earlier one are nobody's.
+    pub(super) terms: u64,
+    /// What its clerk has written down.
+    next_serial: u32,
+}
+
+/// A host's way to one disk.
+#[derive(Default)]
+pub(super) struct HostDisk {
+    /// Which of the world's disks.
+    pub(super) disk: usize,
+    pub(super) contention: Contention,
+    pub(super) machine: Option<Arbitration>,
+    /// Which machine it is.
+    pub(super) term: u64,
+    /// By the node's clock.
+    pub(super) proved_until: Instant,
+    /// The disk refuses everybody else.
+    pub(super) held: bool,
+    pub(super) key: Option<Key>,
+    pub(super) fed_at: Instant,
+    pub(super) writer: Writer,
+}
+
+impl Slots {
+    pub(super) fn add(&mut self, slot: Slot, disk: usize) {
+        let new = HostDisk {
+            disk,
+            ..HostDisk::default()
+        };
+        self.all.insert(slot, new);
+    }
+
+    pub(super) fn next_deadline(&self, times: &Times) -> Option<Instant> {
+        let due = self.all.values().filter_map(|one| match &one.machine {
+            Some(machine) => {
+                let feed = one.fed_at + times.self_stop / 4;
+                Some(machine.next_deadline().map_or(feed, |due| due.min(feed)))
+            }
+            None => one.contention.next_deadline(),
+        });
+        due.min()
+    }
+
+    pub(super) const fn serials(&mut self) -> (u32, u32) {
+        let first = self.next_serial + 1;
+        self.next_serial += SERIALS;
+        (first, SERIALS)
+    }
+}
+
+impl HostDisk {
+    /// Does its right run at this time of the node's clock?
+    pub(super) fn is_proved(&self, now: Instant) -> bool {
+        self.held && now < self.proved_until
+    }
+}
+
+impl World {
+    pub(super) fn slot(&mut self, number: u8, slot: Slot) -> Option<&mut HostDisk> {
+        self.host(number).slots.all.get_mut(&slot)
+    }
+
+    pub(super) fn drain(&mut self, number: u8) {
+        while let Some(output) = self.host(number).custody.poll_output() {
+            self.order(number, output);
+        }
+    }
+
+    fn order(&mut self, number: u8, output: Output) {
+        match output {
+            Output::Node(output) => self.carry_out(number, output),
+            Output::Find(slot, place) => self.look_for(number, slot, place),
+            Output::AtSeat(slot) => {
+                let host = self.host(number);
+                host.slots.add(slot, host.seat.disk);
+            }
+            Output::Arbiter(slot, order) => self.order_arbiter(number, slot, order),
+            Output::Claim(slot, claim) => self.claim_log(number, slot, *claim),
+            Output::Log(slot, LogJob::Close) => self.close(number, slot),
+            Output::Log(slot, job) => self.order_log(number, slot, job),
+            Output::Look(slot) => self.look_at_log(number, slot),
+            Output::Uses(_, place) => {
+                self.count("another quorum disk is used");
+                self.tell(number, || format!("uses the disk {}", place.wwid));
+            }
+            Output::KeepSeat => {
+                let single = self.hosts[&number].single_disk();
+                if let Some(disk) = single.map(|one| one.disk) {
+                    self.keep_seat(number, disk);
+                }
+            }
+            Output::Voters(voters) => {
+                let disks = voters.iter();
+                let disks: Vec<usize> = disks
+                    .filter_map(|(_, place)| self.disk_named(&place.wwid))
+                    .collect();
+                let is_left = !disks.contains(&self.hosts[&number].seat.disk);
+                if let Some(disk) = disks.first().filter(|_| is_left) {
+                    self.keep_seat(number, *disk);
+                }
+            }
+            Output::Report(report) if self.has_set => {
+                if !matches!(report, quorum_core::tenancy::custody::Report::Event(_)) {
+                    self.tell(number, || format!("{report:?}"));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn keep_seat(&mut self, number: u8, disk: usize) {
+        let wwid = Some(self.disks[disk].wwid.clone());
+        let (life, seat) = (self.hosts[&number].life, Seat { disk, wwid });
+        let takes = Duration::from_millis(1 + self.rng.below(20));
+        self.later(takes, Step::Seat { number, life, seat });
+    }
+
+    fn answers(&self, number: u8, place: &DiskPlace) -> Option<usize> {
+        let disk = self.disk_named(&place.wwid);
+        disk.filter(|disk| !self.is_silent(*disk, number))
+    }
+
+    fn look_for(&mut self, number: u8, slot: Slot, place: DiskPlace) {
+        let takes = match self.answers(number, &place) {
+            Some(_) => Duration::from_millis(1 + self.rng.below(50)),
+            None => LOOK_MAX,
+        };
+        let life = self.hosts[&number].life;
+        let step = Step::Looked {
+            number,
+            life,
+            slot,
+            place,
+        };
+        self.later(takes, step);
+    }
+
+    /// This host has looked for a disk.
+    pub(super) fn has_looked(&mut self, number: u8, slot: Slot, place: &DiskPlace) {
+        let found = self.answers(number, place);
+        let found = found.map(|disk| self.host(number).slots.add(slot, disk));
+        let found = found.ok_or_else(|| "it does not answer".to_owned());
+        self.hear_of_disk(number, slot, News::Found(found));
+    }
+
+    /// The thread of a slot has news for that of the node.
+    pub(super) fn report(&mut self, number: u8, slot: Slot, after: Duration, news: News) {
+        let life = self.hosts[&number].life;
+        let step = Step::Disk {
+            number,
+            life,
+            slot,
+            news,
+        };
+        self.later(after, step);
+    }
+
+    pub(super) fn hear_of_disk(&mut self, number: u8, slot: Slot, news: News) {
+        if matches!(news, News::Held(_) | News::Log(_, LogNews::Opened { .. })) {
+            self.grant_again(number);
+        }
+        self.with_custody(number, |custody, node, now| {
+            custody.hear(node, now, slot, news);
+        });
+    }
+}
