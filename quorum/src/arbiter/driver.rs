@@ -47,6 +47,7 @@ pub(super) struct Wishes {
     pub(super) handed_over: AtomicBool,
     pub(super) disk_was_reset: AtomicBool,
     pub(super) may_take: AtomicBool,
+    pub(super) permit: AtomicBool,
     /// Keys are to say from now on that a network leads here, or that none does.
     pub(super) is_reached: AtomicBool,
     pub(super) is_unreached: AtomicBool,
@@ -118,6 +119,9 @@ impl Driver {
             }
             if self.wishes.may_take.swap(false, Ordering::AcqRel) {
                 self.drive(|machine| machine.may_take(now()));
+            }
+            if self.wishes.permit.swap(false, Ordering::AcqRel) {
+                self.drive(|machine| machine.permit(now()));
             }
             if self.wishes.is_reached.swap(false, Ordering::AcqRel) {
                 self.machine.is_reached(true);

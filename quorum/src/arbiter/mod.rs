@@ -134,6 +134,15 @@ pub struct Arbiter {
     timer: Option<JoinHandle<()>>,
 }
 
+/// What an arbiter waits for before it takes the disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Manner {
+    /// For [`Arbiter::may_take`], once.
+    pub(crate) in_line: bool,
+    /// For [`Arbiter::permit`], each time: the disk is one of several.
+    pub(crate) asks_first: bool,
+}
+
 impl Arbiter {
     /// Starts to contend for the disk behind these paths, which all lead to one logical unit.
     ///
@@ -146,7 +155,7 @@ impl Arbiter {
         paths: Vec<Box<dyn Reservations>>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        Self::start_over(paths, None, settings, false)
+        Self::start_over(paths, None, settings, Manner::default())
     }
 
     /// As [`Self::start`], with a quorum log: a disk that was handed over in it ([`Self::park`]) is taken without a
@@ -162,7 +171,7 @@ impl Arbiter {
         log: Box<dyn QuorumLog>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        Self::start_over(paths, Some(log), settings, false)
+        Self::start_over(paths, Some(log), settings, Manner::default())
     }
 
     /// As [`Self::start_with_log`], to register, and to take nothing before [`Self::may_take`].
@@ -177,14 +186,18 @@ impl Arbiter {
         log: Box<dyn QuorumLog>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        Self::start_over(paths, Some(log), settings, true)
+        let manner = Manner {
+            in_line: true,
+            asks_first: false,
+        };
+        Self::start_over(paths, Some(log), settings, manner)
     }
 
-    fn start_over(
+    pub(crate) fn start_over(
         paths: Vec<Box<dyn Reservations>>,
         log: Option<Box<dyn QuorumLog>>,
         settings: Settings,
-        in_line: bool,
+        manner: Manner,
     ) -> Result<Self, StartError> {
         let mut config = settings.config;
         config.policy.has_log = log.is_some();
@@ -243,8 +256,11 @@ impl Arbiter {
             .transpose()?;
         let timer = self_stop::start(Arc::clone(&tenure), notices.clone(), Arc::clone(&alarm))?;
         let mut machine = Arbitration::new(config);
-        if in_line {
+        if manner.in_line {
             machine.stand_in_line();
+        }
+        if manner.asks_first {
+            machine.ask_first();
         }
         let driver = Driver {
             machine,
@@ -325,6 +341,12 @@ impl Arbiter {
     /// Contend from now on: [`Self::start_in_line`]. Never blocks.
     pub fn may_take(&self) {
         self.wishes.may_take.store(true, Ordering::Release);
+        self.alarm.ring();
+    }
+
+    /// An arbiter that [is ready](quorum_core::arbitration::Event::is_ready) may take the disk. Never blocks.
+    pub fn permit(&self) {
+        self.wishes.permit.store(true, Ordering::Release);
         self.alarm.ring();
     }
 

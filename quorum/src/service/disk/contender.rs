@@ -1,13 +1,15 @@
 //! Contends for the disk when the node wants it, with an arbiter of its own for each term.
 
-use super::replay::Replayed;
-use super::{Ended, Seat, Told};
-use crate::arbiter::{Arbiter, Happening, Notice, Ownership, Settings, StartError};
+use super::{Seat, Told};
+use crate::arbiter::{Arbiter, Happening, Manner, Notice, Ownership, Settings, StartError};
+use crate::host::now;
 use crate::log::Wanted;
 use crate::lun::Lun;
 use qlog::{Cluster, Format, Storage};
-use quorum_core::arbitration::{ClusterTag, Config, Event, Stopped};
-use quorum_core::database::Database;
+use quorum_core::arbitration::{ClusterTag, Config};
+use quorum_core::tenancy::custody::{
+    ArbiterOrder, Contention, Hold, LogState, News, Replayed, Step, Turn,
+};
 use scsi::disk::{Disk, Options, Purpose};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,26 +20,18 @@ use std::time::Duration;
 /// The bound on opening the disk.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
-/// How soon a start that failed is tried again: the last command of the term before may still be under way.
-const AGAIN: Duration = Duration::from_millis(100);
-
-/// How soon after a refusal: nothing changes it but people.
-const AFTER_REFUSAL: Duration = Duration::from_secs(5);
-
 enum Order {
-    StandInLine,
-    Contend,
-    Withdraw,
-    Park,
+    Arbiter(ArbiterOrder),
     Look,
     /// What the log says, or nothing.
-    Looked(Option<Box<Database>>),
+    Looked(Option<LogState>),
     Notice(Notice),
-    /// The arbiter has ended, and all its notices are told.
+    /// The arbiter has ended, and all its notices are reported.
     Over,
-    /// Nobody wants anything of this disk any more.
-    Leave,
 }
+
+/// Takes the news of a slot. With that of a hold comes the right to write.
+type Report = Box<dyn Fn(News, Option<Ownership>) + Send>;
 
 /// A term of contending or owning.
 struct Term {
@@ -66,15 +60,11 @@ impl std::fmt::Debug for Term {
 impl std::fmt::Debug for Order {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::StandInLine => "stand in line",
-            Self::Contend => "contend",
-            Self::Withdraw => "withdraw",
-            Self::Park => "park",
+            Self::Arbiter(_) => "for the arbiter",
             Self::Look => "look",
             Self::Looked(_) => "looked",
             Self::Notice(_) => "notice",
             Self::Over => "over",
-            Self::Leave => "leave",
         })
     }
 }
@@ -85,18 +75,37 @@ impl Contender {
     /// # Errors
     /// When the OS has no thread to give.
     pub fn start(seat: Seat, told: impl Fn(Told) + Send + 'static) -> io::Result<Self> {
+        let report = move |news, ownership: Option<Ownership>| {
+            let heard = match news {
+                News::Held(_) => ownership.map(Told::Held),
+                News::Owner(_) => Some(Told::Owner),
+                News::Ended(ended) => Some(Told::Ended(ended)),
+                News::CannotContend(why) => Some(Told::CannotContend(why)),
+                News::Event(event) => Some(Told::Event(event)),
+                News::Seen(log) => log.map(|log| Told::LogSeen(log.database)),
+                News::Found(_) | News::Proved(_) | News::Log(..) | _ => None,
+            };
+            heard.into_iter().for_each(&told);
+        };
+        Self::of_slot(seat, None, Box::new(report))
+    }
+
+    /// The same for a slot of the custody. With a world-wide name, no other disk is taken for it, whatever its name leads to later.
+    pub(in crate::service) fn of_slot(
+        seat: Seat,
+        wwid: Option<String>,
+        report: Report,
+    ) -> io::Result<Self> {
         let (orders, ordered) = channel();
         let (present, is_reached) = (Present::default(), Arc::default());
         let work = Work {
             is_reached: Arc::clone(&is_reached),
             seat,
-            told: Box::new(told),
-            wanted: false,
-            in_line: false,
-            again: AGAIN,
+            wwid,
+            report,
+            contention: Contention::default(),
             present: Arc::clone(&present),
             looks: false,
-            leaves: false,
             orders: orders.clone(),
         };
         std::thread::Builder::new()
@@ -111,36 +120,39 @@ impl Contender {
 
     /// Register, and take nothing before [`Self::contend`].
     pub fn stand_in_line(&self) {
-        self.order(Order::StandInLine);
+        self.order(ArbiterOrder::StandInLine);
     }
 
     /// Contend from now on, until the disk is won or this is withdrawn.
     pub fn contend(&self) {
-        self.order(Order::Contend);
+        self.order(ArbiterOrder::Contend);
     }
 
     /// Contend no more; an owner gives the disk back.
     pub fn withdraw(&self) {
-        self.order(Order::Withdraw);
+        self.order(ArbiterOrder::Withdraw);
     }
 
     /// The mark of a hand-over is in the log: the disk stays held for whoever reads it.
     pub fn park(&self) {
-        self.order(Order::Park);
+        self.order(ArbiterOrder::Park);
     }
 
     /// Give the disk back, and contend for it never again.
     pub fn leave(self) {
-        self.withdraw();
-        self.order(Order::Leave);
+        self.order(ArbiterOrder::Leave);
     }
 
     /// Read the cluster's log, whoever writes it; [`Told::LogSeen`] says what it has, if it can be read.
     pub fn look(&self) {
-        self.order(Order::Look);
+        self.send(Order::Look);
     }
 
-    fn order(&self, order: Order) {
+    pub(in crate::service) fn order(&self, order: ArbiterOrder) {
+        self.send(Order::Arbiter(order));
+    }
+
+    fn send(&self, order: Order) {
         // Without its thread there is no service either.
         let _ended = self.orders.send(order);
     }
@@ -157,9 +169,7 @@ impl Contender {
 
     /// Another node has parked: look for its mark now.
     pub fn handed_over(&self) {
-        if let Some(term) = &*lock(&self.present) {
-            term.arbiter.handed_over();
-        }
+        self.order(ArbiterOrder::LookForMark);
     }
 
     /// The log has been claimed under this incarnation.
@@ -195,69 +205,79 @@ fn lock(present: &Present) -> std::sync::MutexGuard<'_, Option<Term>> {
 
 struct Work {
     seat: Seat,
-    told: Box<dyn Fn(Told) + Send>,
-    wanted: bool,
-    /// It only stands in line: how that ends is nobody's news.
-    in_line: bool,
-    again: Duration,
+    wwid: Option<String>,
+    report: Report,
+    contention: Contention,
     present: Present,
     is_reached: Arc<AtomicBool>,
     /// The log is being read on a thread of its own.
     looks: bool,
-    /// Its thread ends with the present term.
-    leaves: bool,
     orders: Sender<Order>,
 }
 
 impl Work {
     fn run(mut self, ordered: &Receiver<Order>) {
-        while !self.leaves || lock(&self.present).is_some() {
-            let is_due = self.wanted && lock(&self.present).is_none();
-            let order = if is_due {
-                match ordered.recv_timeout(self.again) {
-                    Ok(order) => Some(order),
-                    Err(RecvTimeoutError::Timeout) => None,
-                    Err(RecvTimeoutError::Disconnected) => return,
-                }
-            } else {
-                match ordered.recv() {
-                    Ok(order) => Some(order),
-                    Err(_) => return,
-                }
+        while !self.contention.is_over() {
+            let order = match self.contention.next_deadline() {
+                Some(due) => ordered.recv_timeout(due.saturating_since(now())),
+                None => ordered.recv().map_err(RecvTimeoutError::from),
             };
             match order {
-                Some(Order::StandInLine) => {
-                    (self.wanted, self.in_line) = (true, true);
-                    self.begin();
+                Ok(order) => self.take(order),
+                Err(RecvTimeoutError::Timeout) => self.contention.tick(now()),
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            self.carry_out();
+        }
+    }
+
+    fn take(&mut self, order: Order) {
+        match order {
+            Order::Arbiter(order) => self.contention.order(order),
+            Order::Look => self.look(),
+            Order::Looked(found) => {
+                self.looks = false;
+                (self.report)(News::Seen(found), None);
+            }
+            Order::Notice(notice) => {
+                if let Happening::Arbitration(event) = notice.what {
+                    self.contention.hear(&event);
+                    self.carry_out();
+                    (self.report)(News::Event(event), None);
                 }
-                Some(Order::Contend) => {
-                    (self.wanted, self.in_line) = (true, false);
-                    self.with_arbiter(Arbiter::may_take);
-                    self.begin();
+            }
+            Order::Over => {
+                // The way to a dead disk closes slowly, and the node looks in here with every heartbeat.
+                let over = lock(&self.present).take();
+                drop(over);
+                self.contention.is_gone(now());
+            }
+        }
+    }
+
+    fn carry_out(&mut self) {
+        while let Some(step) = self.contention.poll_step() {
+            match step {
+                Step::Start {
+                    in_line,
+                    asks_first,
+                } => self.begin(Manner {
+                    in_line,
+                    asks_first,
+                }),
+                Step::MayTake => self.with_arbiter(Arbiter::may_take),
+                Step::Permit => self.with_arbiter(Arbiter::permit),
+                Step::Release => self.with_arbiter(Arbiter::release),
+                Step::Park => self.with_arbiter(Arbiter::park),
+                Step::LookForMark => self.with_arbiter(Arbiter::handed_over),
+                Step::Report(Turn::Held) => self.report_hold(News::Held),
+                Step::Report(Turn::Owner) => self.report_hold(News::Owner),
+                Step::Report(Turn::Ended(ended)) => (self.report)(News::Ended(ended), None),
+                Step::Report(Turn::CannotContend(why)) => {
+                    (self.report)(News::CannotContend(why), None);
                 }
-                None => self.begin(),
-                Some(Order::Withdraw) => {
-                    self.wanted = false;
-                    self.with_arbiter(Arbiter::release);
-                }
-                Some(Order::Park) => {
-                    self.wanted = false;
-                    self.with_arbiter(Arbiter::park);
-                }
-                Some(Order::Look) => self.look(),
-                Some(Order::Looked(found)) => {
-                    self.looks = false;
-                    if let Some(database) = found {
-                        (self.told)(Told::LogSeen(database));
-                    }
-                }
-                Some(Order::Notice(notice)) => self.hear(notice),
-                Some(Order::Over) => {
-                    // The way to a dead disk closes slowly, and the node looks in here with every heartbeat.
-                    let over = lock(&self.present).take();
-                    drop(over);
-                }
-                Some(Order::Leave) => self.leaves = true,
+                // What a later core may ask for is none of this program's.
+                _ => {}
             }
         }
     }
@@ -268,28 +288,37 @@ impl Work {
         }
     }
 
-    fn begin(&mut self) {
-        if lock(&self.present).is_some() {
+    fn report_hold(&self, news: fn(Hold) -> News) {
+        let held = |term: &Term| Some((term.arbiter.ownership()?, term.wwid.clone()));
+        let Some((ownership, wwid)) = lock(&self.present).as_ref().and_then(held) else {
             return;
-        }
-        match self.start() {
-            Ok(term) => {
-                let notices = term.arbiter.notices();
-                notices.leave_out_rounds();
-                *lock(&self.present) = Some(term);
-                let orders = self.orders.clone();
-                std::thread::spawn(move || {
-                    while let Some(notice) = notices.next() {
-                        if orders.send(Order::Notice(notice)).is_err() {
-                            return;
-                        }
-                    }
-                    let _ended = orders.send(Order::Over);
-                });
+        };
+        let hold = Hold {
+            earlier_until: ownership.earlier_owner_until(),
+            after_mark: ownership.was_handed_over(),
+            proof: ownership.last_proof(),
+            wwid,
+        };
+        (self.report)(news(hold), Some(ownership));
+    }
+
+    fn begin(&mut self, manner: Manner) {
+        let term = match self.start(manner) {
+            Ok(term) => term,
+            Err(why) => return self.contention.has_not_started(now(), why),
+        };
+        let notices = term.arbiter.notices();
+        notices.leave_out_rounds();
+        *lock(&self.present) = Some(term);
+        let orders = self.orders.clone();
+        std::thread::spawn(move || {
+            while let Some(notice) = notices.next() {
+                if orders.send(Order::Notice(notice)).is_err() {
+                    return;
+                }
             }
-            Err(_) if self.in_line => {}
-            Err(why) => (self.told)(Told::CannotContend(why)),
-        }
+            let _ended = orders.send(Order::Over);
+        });
     }
 
     /// Nothing waits for it: a disk that does not answer keeps only this thread.
@@ -297,31 +326,29 @@ impl Work {
         if std::mem::replace(&mut self.looks, true) {
             return;
         }
-        let (seat, orders) = (self.seat.clone(), self.orders.clone());
+        let (seat, wwid, orders) = (self.seat.clone(), self.wwid.clone(), self.orders.clone());
         let lun = lock(&self.present).as_ref().map(|term| term.lun.clone());
         std::thread::spawn(move || {
             // A node that does not contend has no way to the disk open.
             let lun = lun.or_else(|| {
                 let opened = open(&seat, Purpose::Verb, OPEN_MAX, seat.times.command_bound);
-                Some(opened.ok()?.1)
+                let (disk, lun) = opened.ok()?;
+                is_meant(&disk, wwid.as_deref()).ok().map(|()| lun)
             });
             let found = lun.and_then(|lun| read(&seat, &lun));
-            let _ended = orders.send(Order::Looked(found.map(Box::new)));
+            let _ended = orders.send(Order::Looked(found));
         });
     }
 
-    fn start(&self) -> Result<Term, String> {
+    fn start(&self, manner: Manner) -> Result<Term, String> {
         let bound = self.seat.times.command_bound;
         let (disk, lun) = open(&self.seat, Purpose::Arbitrate, OPEN_MAX, bound)?;
+        is_meant(&disk, self.wwid.as_deref())?;
         let settings = self.settings(&disk)?;
         let wwid = disk.identity.wwid.clone();
         let paths = disk.paths.into_iter().map(|path| path.reservations);
-        let start = if self.in_line {
-            Arbiter::start_in_line
-        } else {
-            Arbiter::start_with_log
-        };
-        let arbiter = start(paths.collect(), Box::new(lun.reader()), settings)
+        let log = Box::new(lun.reader());
+        let arbiter = Arbiter::start_over(paths.collect(), Some(log), settings, manner)
             .map_err(|why: StartError| why.to_string())?;
         lun.accompany(arbiter.companion());
         Ok(Term {
@@ -353,29 +380,17 @@ impl Work {
             watchdog: None,
         })
     }
+}
 
-    fn hear(&mut self, notice: Notice) {
-        let Happening::Arbitration(event) = notice.what else {
-            return;
-        };
-        if matches!(event, Event::Held { .. } | Event::Retaken { .. }) {
-            self.in_line = false;
-            let ownership = lock(&self.present)
-                .as_ref()
-                .and_then(|term| term.arbiter.ownership());
-            if let Some(ownership) = ownership {
-                (self.told)(Told::Held(ownership));
-            }
-        } else if matches!(event, Event::Owner { .. }) {
-            (self.told)(Told::Owner);
-        } else if let Event::Stopped(why) = &event {
-            let refused = matches!(why, Stopped::Refused(_));
-            self.again = if refused { AFTER_REFUSAL } else { AGAIN };
-            if !self.in_line {
-                (self.told)(Told::Ended(ended(why)));
-            }
-        }
-        (self.told)(Told::Event(event));
+/// A name such as `/dev/sdb` may lead to another disk by now. Two disks of a set must never be one.
+fn is_meant(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
+    match (wwid, disk.identity.wwid.as_deref()) {
+        (Some(meant), found) if found != Some(meant) => Err(format!(
+            "{} is the disk {} now, not {meant}",
+            disk.name,
+            found.unwrap_or("without a name")
+        )),
+        _ => Ok(()),
     }
 }
 
@@ -425,26 +440,11 @@ pub(in crate::service) fn make(seat: &Seat, bound: Duration) -> Result<(), Strin
 }
 
 /// What the cluster's log has at present; none when it cannot be read whole, as while much is written.
-fn read(seat: &Seat, lun: &Lun) -> Option<Database> {
+fn read(seat: &Seat, lun: &Lun) -> Option<LogState> {
     let mut replayed = Replayed::default();
     let found = qlog::open(lun.reader(), &mut replayed).ok()?;
     Wanted::from(seat.log_name().as_str())
         .check(found.cluster())
         .ok()?;
-    replayed.wrong.is_none().then_some(replayed.database)
-}
-
-/// Why a term is over.
-fn ended(why: &Stopped) -> Ended {
-    match why {
-        Stopped::NotTaken { .. } => Ended::Lost("another node has the disk".into()),
-        Stopped::Refused(refused) => Ended::Lost(format!("refused: {refused:?}")),
-        Stopped::Deposed { .. } => Ended::Lost("another node has taken the disk".into()),
-        Stopped::SelfStop { age } => {
-            Ended::Silent(format!("the disk has not answered for {age:.1?}"))
-        }
-        Stopped::Parked => Ended::GivenAway("the disk was handed over".into()),
-        Stopped::Released { .. } => Ended::GivenAway("the disk was given back".into()),
-        Stopped::Withdrawn => Ended::GivenAway("this node contends no more".into()),
-    }
+    replayed.seen(&found)
 }

@@ -5,18 +5,20 @@
 //!     └─── claim, append, checkpoint ─► writer: the log on the disk itself ──► opened, durable ──────► node
 //! ```
 //!
+//! The decisions are those of the core's [`custody`](quorum_core::tenancy::custody); these are the threads of one of its slots.
+//!
 //! Invariants:
 //! * nobody waits here for the disk: orders are queued, and what came of them is told;
 //! * a log is claimed only under an ownership, and every write of it checks that;
 //! * a term that has ended is over for good: the next one opens the disk anew and reads the log anew.
 
 mod contender;
-mod replay;
 mod writer;
 
 pub use contender::Contender;
 pub(in crate::service) use contender::{make, reach};
-pub use writer::{Brought, Claim, Writer};
+pub use quorum_core::tenancy::custody::{Brought, Ended};
+pub use writer::{Claim, Writer};
 
 use crate::arbiter::Ownership;
 use quorum_core::arbitration::{Event, Mode, NodeNumber, log_name_with_id};
@@ -104,15 +106,4 @@ pub enum Told {
     LogSeen(Box<Database>),
     /// For people.
     Event(Event),
-}
-
-/// Why a term is over.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Ended {
-    /// The disk has not answered for too long; nobody else is known to have it.
-    Silent(String),
-    /// Another node has it, or may have it.
-    Lost(String),
-    /// It was handed over, or given back.
-    GivenAway(String),
 }

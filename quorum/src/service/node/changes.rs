@@ -4,10 +4,11 @@ use super::clock;
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{
     AddNetwork, AddResource, ClearNode, ClearResource, CreateGroup, DeleteConfig, DeleteGroup,
-    EvictNode, FollowFiles, HoldCluster, HoldGroup, LeaveNode, MoveGroup, NewResource, PauseNode,
-    ReleaseGroup, RemoveNetwork, RemoveResource, Request, RestartGroup, ResumeNode, SetConfig,
-    SetGroup, SetNetwork, SetNode, SetResource, Settings, StartCluster, StartGroup, StartResource,
-    StopCluster, StopGroup, StopResource, UnfollowFiles, UnholdCluster, UnholdGroup, WantDisk,
+    EvictNode, FollowFiles, HoldCluster, HoldGroup, LeaveNode, MoveGroup, NewDisk, NewResource,
+    PauseNode, ReleaseGroup, RemoveNetwork, RemoveResource, Request, RestartGroup, ResumeNode,
+    SetConfig, SetGroup, SetNetwork, SetNode, SetResource, Settings, StartCluster, StartGroup,
+    StartResource, StopCluster, StopGroup, StopResource, UnfollowFiles, UnholdCluster, UnholdGroup,
+    WantDisk, WantDisks,
 };
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
@@ -228,10 +229,21 @@ const OF_OTHERS: &[Read] = &[
     |ask| known(ask, |UnholdCluster {}| Verb::UnholdCluster),
     |ask| {
         known(ask, |WantDisk { disk }| Verb::WantDisk {
-            disk: DiskPlace::new(disk.wwid, disk.name, disk.log_bytes),
+            disk: place(disk),
+        })
+    },
+    |ask| {
+        known(ask, |wish: WantDisks| Verb::WantDisks {
+            disks: wish.disks.into_iter().map(place).collect(),
+            spares: wish.spares.into_iter().map(place).collect(),
+            present: place(wish.present),
         })
     },
 ];
+
+fn place(disk: NewDisk) -> DiskPlace {
+    DiskPlace::new(disk.wwid, disk.name, disk.log_bytes)
+}
 
 fn settings(settings: Settings) -> Vec<Setting> {
     let settings = settings.into_iter();

@@ -22,6 +22,9 @@ pub struct Status {
     pub role: String,
     /// The quorum disk.
     pub disk: Disk,
+    /// All quorum disks, where the cluster has a set of them. `disk` is one of those then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disks: Option<DiskSet>,
     /// The nodes.
     pub nodes: Vec<Node>,
     /// The groups.
@@ -49,6 +52,36 @@ pub struct Disk {
     pub wwid: String,
     /// The age of the last proof of ownership, where this node is the owner.
     pub proof_age_ms: Option<u64>,
+}
+
+/// A set of quorum disks, of which a majority decides.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DiskSet {
+    /// How many are a majority.
+    pub needed: usize,
+    /// How many more may fail.
+    pub may_fail: usize,
+    /// The set is being changed.
+    pub changing: bool,
+    /// The disks, with the spares and those that are being added.
+    pub list: Vec<SetDisk>,
+}
+
+/// One disk of a set.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SetDisk {
+    /// Its name on the node that added it.
+    pub disk: String,
+    /// Its world-wide name.
+    pub wwid: String,
+    /// `current`, `catching-up`, `not-responding` or `spare`, as the owner has last reported it.
+    pub state: String,
+    /// It has a vote.
+    pub counts: bool,
+    /// It has one when every change that was asked for is made.
+    pub wanted: bool,
+    /// It stands by.
+    pub spare: bool,
 }
 
 /// A node.

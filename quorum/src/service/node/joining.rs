@@ -185,7 +185,7 @@ impl Service {
             cluster: self.seat.cluster.clone(),
             name: self.seat.name.clone(),
             node: node.0,
-            wwid: views.cluster.disk.clone().unwrap_or_default(),
+            wwid: super::disks::wwid_of(&self.seat, &views.cluster),
             disk: self.seat.disk.clone(),
             log_bytes: self.seat.log_bytes,
             mode: self.seat.mode.clone(),

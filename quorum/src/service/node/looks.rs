@@ -55,7 +55,11 @@ impl Service {
 
     fn show_status(&self, ask: Ask) {
         let now = clock();
-        let (node, seat, proof) = (self.node.picture(), self.seat.clone(), self.proof);
+        let (node, seat, proof) = (
+            self.node.picture(),
+            self.seat.clone(),
+            self.disks.custody.proof(),
+        );
         let (troubles, sees_secrets) = (self.troubles(), ask.who.is_operator());
         ask.reply.look(move || {
             let mut status = view::status(&node, &seat, now, proof, troubles);
@@ -118,6 +122,10 @@ impl Service {
         } else if ask.is::<PlanNetworkFails>() {
             ask.read().and_then(|plan| self.network_fails(plan))
         } else if ask.is::<PlanDiskFails>() {
+            let set = self.node.views().cluster.disks.as_ref();
+            if let Some(plan) = set.and_then(super::disks::next_loss) {
+                return ask.reply.answer(plan);
+            }
             Ok(("the quorum disk fails".to_owned(), WhatIf::DiskFails))
         } else {
             let what = format!("there is nothing to see at {}", ask.path);

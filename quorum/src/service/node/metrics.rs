@@ -38,7 +38,7 @@ impl Service {
             self.seat.clone(),
             self.disks.troubles(),
         );
-        let (proof, disk_round) = (self.proof, self.disk_round);
+        let (proof, disk_round) = (self.disks.custody.proof(), self.disks.slowest_round());
         move || {
             let status = view::status(&node, &seat, now, proof, troubles);
             let left = node.lease().runs_until.saturating_since(now.at);

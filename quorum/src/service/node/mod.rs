@@ -39,7 +39,6 @@ mod parts;
 mod people;
 mod prospects;
 mod pulse;
-mod quorum_disk;
 mod refusals;
 mod repeated;
 mod seat;
@@ -51,9 +50,10 @@ mod watches;
 
 pub use crate::host::node_files::Places;
 pub use check::{Check, Finding};
+pub use disks::DiskNames;
 pub use documents::{
-    Changed, Disk, Fate, Group, Hold, Interface, Network, Node as NodeStatus, Plan, Resource,
-    Status,
+    Changed, Disk, DiskSet, Fate, Group, Hold, Interface, Network, Node as NodeStatus, Plan,
+    Resource, SetDisk, Status,
 };
 pub use joining::{Admission, JoinRequest, Known, OTHER_CLUSTER, RejoinRequest};
 pub use leaving::{SetAside, forget_if_left, is_out, set_aside};
@@ -65,7 +65,6 @@ pub use watches::Seen;
 
 use super::admin::Ask;
 use super::comms::{BeatEvent, Outgoing, RecordEvent};
-use super::disk::{Contender, Told, Writer};
 use super::events::Journal;
 use super::identity::Identity;
 use crate::arbiter::Ownership;
@@ -84,8 +83,9 @@ use parts::{Callers, Net, Resources, Stored};
 use people::People;
 use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
-use quorum_core::node::{LogOrder, Node, Output};
+use quorum_core::node::{Node, Output};
 use quorum_core::resource::{News, Order};
+use quorum_core::tenancy::custody::{self, Slot};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::DiskPlace;
 use repeated::Repeated;
@@ -99,14 +99,10 @@ use std::time::Duration;
 enum Letter {
     Beat(BeatEvent),
     Record(RecordEvent),
-    /// From the writer of the log.
-    Disk(Told),
-    /// From the contender with this number.
-    Contender(u64, Told),
-    /// This disk was looked for: by which name it is found here, or why it is not.
-    DiskFound(Box<DiskPlace>, Result<String, String>),
-    /// The same for the next quorum disk.
-    NextDiskFound(Box<DiskPlace>, Result<String, String>),
+    /// From this slot of the quorum disks. With the news of a hold comes the right to write.
+    Disk(Slot, Box<custody::News>, Option<Ownership>),
+    /// The disk for this slot was looked for: by which name it is found here, or why it is not.
+    DiskFound(Slot, Box<DiskPlace>, Result<String, String>),
     /// For that node, and its question: why a disk is not seen here.
     DiskSeen(NodeNumber, u64, Option<String>),
     /// The quorum disk was asked then whether it is there.
@@ -175,22 +171,9 @@ pub struct Service {
     /// Its state folder.
     state: PathBuf,
 
-    // The quorum disk.
-    contender: Contender,
+    // The quorum disks.
     disks: Disks,
     sights: Sights,
-    writer: Writer,
-    /// What the disk has proved so far.
-    ownership: Option<Ownership>,
-    proof: Option<Instant>,
-    /// The disk is fed at least so often.
-    feed_every: Duration,
-    /// How long the disk took for the last clean round.
-    disk_round: Option<Duration>,
-    /// Whom this node is taking the disk from, if that has not given it away.
-    victim: Option<NodeNumber>,
-    /// Why it cannot contend for the quorum disk.
-    no_disk: Repeated,
 
     // Changes of address.
     /// Those that are to be elsewhere, and since when.
@@ -241,7 +224,6 @@ impl Service {
                 Err(RecvTimeoutError::Disconnected) => return false,
             }
             self.ask_node();
-            self.mind_disks();
             self.mind_seat();
             let clock = clock();
             if self.node.next_deadline().is_some_and(|due| clock.at >= due) {
@@ -288,7 +270,7 @@ impl Service {
         left.min(if somebody_waits {
             PEOPLE_AT_LEAST
         } else {
-            self.feed_every
+            self.disks.feed_every()
         })
     }
 
@@ -335,10 +317,8 @@ impl Service {
         match letter {
             Letter::Beat(event) => self.beat(event),
             Letter::Record(event) => self.record(event),
-            Letter::Disk(told) => self.disk(told),
-            Letter::Contender(number, told) => self.contender_told(number, told),
-            Letter::DiskFound(place, found) => self.disk_found(*place, found),
-            Letter::NextDiskFound(place, found) => self.next_disk_found(*place, found),
+            Letter::Disk(slot, news, ownership) => self.disk_news(slot, *news, ownership),
+            Letter::DiskFound(slot, place, found) => self.disk_found(slot, &place, found),
             Letter::DiskSeen(whom, ticket, why) => self.disk_seen(whom, ticket, why),
             Letter::QuorumDisk { asked, answers } => self.quorum_disk_asked(asked, answers),
             Letter::Monitor(Heard::Freezer(has_freezer)) => {
@@ -381,11 +361,9 @@ impl Service {
     }
 
     fn carry_out(&mut self) {
-        let (mut records, mut datagrams) = (Vec::new(), Vec::new());
-        while let Some(output) = self.node.poll_output() {
-            if !records.is_empty() && !matches!(output, Output::Log(LogOrder::Append(_))) {
-                self.writer.append(std::mem::take(&mut records));
-            }
+        let mut datagrams = Vec::new();
+        self.disks.custody.settle(&mut self.node, clock());
+        while let Some(output) = self.next_output() {
             match output {
                 Output::Datagram(to, datagram) => {
                     datagrams.push(Outgoing {
@@ -395,18 +373,9 @@ impl Service {
                     });
                 }
                 Output::Message(to, message) => self.send(&to, &message),
-                Output::Disk(order) => self.order_disk(order),
-                Output::Log(LogOrder::Append(record)) => {
-                    self.writes(&record);
-                    records.push(record);
-                }
-                Output::Log(order) => self.order_log(order),
                 Output::Monitor(order) => self.order_monitor(order),
                 Output::Answer { ticket, answer } => self.people.answered(ticket, answer),
-                Output::Everywhere { ticket, .. } => {
-                    self.people.everywhere(ticket);
-                    self.all_know(ticket);
-                }
+                Output::Everywhere { ticket, .. } => self.people.everywhere(ticket),
                 Output::SetAside(aside) => {
                     self.stored.writer.set_aside(telling::unlike(aside.why));
                     self.journal.tell(telling::set_aside(&aside, &self.node));
@@ -418,9 +387,6 @@ impl Service {
                 }
                 _ => {}
             }
-        }
-        if !records.is_empty() {
-            self.writer.append(records);
         }
         // The longest datagram of ours is far below the bound.
         let _too_long = self.net.beats.send_all(datagrams);

@@ -7,7 +7,7 @@ use super::check::Surveys;
 use super::clock::clock;
 use super::company::Company;
 use super::copies::Copies;
-use super::disks::{self, Disks, Sights};
+use super::disks::{Disks, Sights};
 use super::fitness::Fitness;
 use super::followed::Follower;
 use super::held::Held;
@@ -21,7 +21,7 @@ use super::watches::Watches;
 use super::{Letter, Places, Seat, Service, network, networks, telling};
 use crate::service::admin::{AdminServer, AdminSettings, AdminStartError};
 use crate::service::comms::{BeatEvent, Beats, CommsError, Peers, Records};
-use crate::service::disk::{self, Told, Writer};
+use crate::service::disk;
 use crate::service::events::Journal;
 use crate::service::identity::{Identity, IdentityError};
 use crate::service::invite::Invitations;
@@ -90,13 +90,7 @@ impl Service {
             journal.tell(telling::of_store(notice));
         }
         let (letters, mailbox) = channel();
-        let send = |wrap: fn(Told) -> Letter| {
-            let letters = letters.clone();
-            move |told| {
-                let _ended = letters.send(wrap(told));
-            }
-        };
-        let mut own_disk = disk::Seat {
+        let own_disk = disk::Seat {
             disk: seat.disk.clone(),
             log_bytes: seat.log_bytes.map(|(from, to)| from..to),
             cluster: (seat.name.clone(), cluster),
@@ -108,18 +102,7 @@ impl Service {
             state_dir: places.state.clone(),
             runtime_dir: places.run.clone(),
         };
-        let writer = Writer::start(
-            own_disk.log_name(),
-            times.arbitration,
-            me.0,
-            send(Letter::Disk),
-        )?;
-        let feed_every = own_disk.feed_every();
-        if seat.without_disk {
-            own_disk.disk = disks::instead(&places.state);
-            own_disk.log_bytes = None;
-        }
-        let (disks, contender) = Disks::new(own_disk, seat.wwid.clone(), letters.clone())?;
+        let disks = Disks::new(own_disk, &seat, letters.clone())?;
         let invitations = Invitations::default();
         let to = letters.clone();
         let copies = Mutex::new(Copies::default());
@@ -244,23 +227,15 @@ impl Service {
                 writer: store_writer,
                 position: copy.position(),
             },
-            contender,
             disks,
             sights: Sights::default(),
-            writer,
             alerts,
             journal,
             identity,
             people: People::default(),
-            ownership: None,
-            proof: None,
-            feed_every,
             times,
             started: clock.at,
-            disk_round: None,
-            victim: None,
             moving: BTreeMap::new(),
-            no_disk: Repeated::default(),
             state: places.state.clone(),
             forgets: false,
             next_seat: None,

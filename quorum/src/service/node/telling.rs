@@ -344,6 +344,9 @@ pub(super) fn of_records(copy: &Copy, after: Position, wall_ms: u64) -> Vec<Happ
             return None;
         };
         let first = effects.first()?;
+        if transaction.who == quorum_core::views::DiskSet::ORDERED_BY {
+            return Some(quorum_disk(transaction.reason.clone()));
+        }
         if let Some(text) = of_hold(first) {
             let text = format!("{text} (by {})", transaction.who);
             return Some(happening("hold", &["cluster"], text));

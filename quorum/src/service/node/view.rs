@@ -61,6 +61,8 @@ pub(super) fn status(
         };
         problems.push(format!("nobody owns the quorum disk{goes_on}"));
     }
+    let set = node.views().cluster.disks.as_ref();
+    problems.extend(set.into_iter().flat_map(super::disks::problems));
     // Whoever has just booted says more about that.
     if node.hears_nobody_by_itself() && !node.waits_for_link() && nodes.len() > 1 {
         problems.push(CUT_OFF.to_owned());
@@ -102,9 +104,10 @@ pub(super) fn status(
         .to_owned(),
         disk: Disk {
             name: seat.disk.clone(),
-            wwid: node.views().cluster.disk.clone().unwrap_or_default(),
+            wwid: super::disks::wwid_of(seat, &node.views().cluster),
             proof_age_ms: proof.map(|proof| ms(now.at.saturating_since(proof))),
         },
+        disks: set.map(super::disks::document),
         nodes,
         groups,
         hold: node.views().cluster.held_until_ms.map(|until| Hold {

@@ -29,6 +29,19 @@ pub struct WantDisk {
     pub disk: NewDisk,
 }
 
+/// Wants these quorum disks. Each new one has an empty log already. The answer comes when the wish is in the log; `disks` of the
+/// status shows how far it is.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct WantDisks {
+    /// One, three or five.
+    pub disks: Vec<NewDisk>,
+    /// Those that stand by.
+    #[serde(default)]
+    pub spares: Vec<NewDisk>,
+    /// The single quorum disk; without meaning once the cluster has a set.
+    pub present: NewDisk,
+}
+
 /// A quorum disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NewDisk {

@@ -18,7 +18,7 @@ mod resources;
 pub use cluster::{
     ForgetCluster, Forgotten, GoAlone, HoldCluster, Invitation, Invite, NewDisk, Reseat,
     ReturnToCluster, Returned, StartCluster, StopCluster, Taken, UnholdCluster, WantDisk,
-    WentAlone,
+    WantDisks, WentAlone,
 };
 pub use config::{DeleteConfig, GetConfig, SetConfig, WatchConfig};
 pub use groups::{
@@ -145,6 +145,7 @@ requests! {
     Post   "/cluster/hold"                        HoldCluster      => Changed;
     Post   "/cluster/unhold"                      UnholdCluster    => Changed;
     Post   "/cluster/disk"                        WantDisk         => Changed;
+    Post   "/cluster/disks"                       WantDisks        => Changed;
     Post   "/cluster/invite"                      Invite           => Invitation;
     Post   "/cluster/forget"                      ForgetCluster    => Forgotten;
     Post   "/cluster/return"                      ReturnToCluster  => Returned;

@@ -1,7 +1,9 @@
 //! What several nodes have found, compared.
 
 use super::look::Look;
+use crate::service::node::disks;
 use quorum_core::times::ClusterTimes;
+use quorum_core::views::DiskSet;
 use quorum_core::views::Views;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,7 +114,25 @@ impl Compared<'_> {
             .collect()
     }
 
+    /// What is wrong with a set of disks.
+    fn disks(&self, set: &DiskSet) -> Vec<Trouble> {
+        let unseen = self.looks().flat_map(|(node, look)| {
+            look.unseen.iter().map(move |(disk, why)| {
+                let text = format!("{node} does not see the quorum disk {disk}: {why}");
+                Trouble(text, format!("qctl disk list   (on {node})"))
+            })
+        });
+        let shared = disks::sharing(&set.present).into_iter().map(|text| {
+            let next = "qctl cluster disk replace OLD NEW   (with a disk that fails by itself)";
+            Trouble(text, next.to_owned())
+        });
+        unseen.chain(shared).collect()
+    }
+
     fn disk(&self) -> Vec<Trouble> {
+        if let Some(set) = &self.views.cluster.disks {
+            return self.disks(set);
+        }
         let wanted = self.views.cluster.disk.as_deref().unwrap_or_default();
         let trouble = |(node, look): (&String, &Look)| {
             let what = match (&look.disk_trouble, &look.wwid) {

@@ -2,9 +2,10 @@
 
 use super::super::seat::Seat;
 use crate::lun::Lun;
+use crate::service::node::disks::Finder;
 use qlog::Storage;
 use quorum_core::arbitration::{Mode, NodeNumber};
-use quorum_core::views::Views;
+use quorum_core::views::{DiskPlace, Views};
 use scsi::disk::Options;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +41,8 @@ pub(in crate::service::node) struct Look {
     pub(super) disk_us: u64,
     /// Why the disk cannot be read.
     pub(super) disk_trouble: Option<String>,
+    /// The disks of a set that it does not see, each with the reason.
+    pub(super) unseen: BTreeMap<String, String>,
     /// Addresses of members that are not heard there.
     pub(super) silent: Vec<(u8, SocketAddr)>,
     /// Programs of groups that are not there.
@@ -50,6 +53,8 @@ pub(in crate::service::node) struct Look {
 pub(super) struct Task {
     pub(super) seat: Seat,
     pub(super) programs: BTreeSet<String>,
+    /// The disks of a set, and how this host finds them.
+    pub(super) disks: (Vec<DiskPlace>, Finder),
 }
 
 impl Task {
@@ -63,6 +68,15 @@ impl Task {
             missing: programs.filter(|program| !is_there(program)).collect(),
             ..Look::default()
         };
+        let (disks, finder) = &self.disks;
+        std::thread::scope(|threads| {
+            let looks = disks.iter().map(|place| {
+                threads.spawn(move || Some((place.name.clone(), finder.find(place).err()?)))
+            });
+            let looks: Vec<_> = looks.collect();
+            let unseen = looks.into_iter().filter_map(|look| look.join().ok()?);
+            look.unseen = unseen.collect();
+        });
         match read_disk(&self.seat) {
             Ok((wwid, slowest)) => (look.wwid, look.disk_us) = (wwid, micros(slowest)),
             Err(why) => look.disk_trouble = Some(why),

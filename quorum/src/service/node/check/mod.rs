@@ -114,9 +114,11 @@ impl Service {
         }
         self.callers.surveys.tell_at = now() + SILENCE;
         let views = self.node.views();
+        let disks = views.cluster.disks.iter().flat_map(|set| set.all());
         let task = Task {
             seat: self.seat.clone(),
             programs: look::programs(views).into_keys().collect(),
+            disks: (disks.cloned().collect(), self.finder()),
         };
         let to = self.letters.clone();
         let look = move || {

@@ -14,7 +14,7 @@ use crate::service::node::{Letter, Service, clock, telling};
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::code;
-use quorum_core::membership::{DiskNews, Role};
+use quorum_core::membership::Role;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,8 +36,6 @@ const FILE: &str = "instead-of-the-disk";
 pub(super) struct Silence {
     /// Nobody asks any more when this is gone.
     asking: Option<Arc<()>>,
-    /// When the last question was sent that was left without an answer.
-    since: Option<Instant>,
     /// Somebody waits for the first answer, or for none.
     waits: Option<Ask>,
     /// The quorum disk itself.
@@ -62,7 +60,7 @@ struct Wish {
 }
 
 /// The name of the emulated disk.
-pub(in crate::service::node) fn instead(state: &Path) -> String {
+pub(super) fn instead(state: &Path) -> String {
     format!("emu:{}?nexus=qctl", file(state).display())
 }
 
@@ -117,6 +115,10 @@ impl Service {
                 "qctl cluster recover --disk, on another disk",
             );
         }
+        if self.disks.custody.single().is_none() {
+            let what = "the cluster has a set of quorum disks, and no machine runs without a majority of them";
+            return refuse(what.to_owned(), "qctl cluster recover --help");
+        }
         if let Role::Owner { .. } | Role::Member { .. } = self.node.role(at) {
             return refuse("the quorum disk has its owner".to_owned(), "qctl status");
         }
@@ -146,7 +148,7 @@ impl Service {
     /// Asks the quorum disk from now on whether it is there.
     pub(in crate::service::node) fn ask_quorum_disk(&mut self) {
         let asking = Arc::new(());
-        let seat = self.disks.seat_at(&self.seat.disk, self.seat.log_bytes);
+        let seat = self.own_disk();
         let (wanted, letters) = (Arc::downgrade(&asking), self.letters.clone());
         self.disks.silence.asking = Some(asking);
         self.disks.silence.seat = Some(seat.clone());
@@ -158,7 +160,7 @@ impl Service {
         if answers {
             return self.quorum_disk_is_back();
         }
-        self.disks.silence.since = Some(asked);
+        self.disks.custody.disk_is_silent(asked);
         if let Some(ask) = self.disks.silence.waits.take() {
             match self.begin_alone() {
                 Ok(()) => ask.reply.answer(BTreeMap::from([("changed", true)])),
@@ -181,15 +183,11 @@ impl Service {
         }
         let seat = self.disks.seat_at(&instead(&self.state), None);
         disk::make(&seat, MAKE_MAX)?;
-        let (number, contender) = self.disks.contender(seat).map_err(|why| why.to_string())?;
-        if self.disks.wants {
-            contender.contend();
-        }
-        std::mem::replace(&mut self.contender, contender).leave();
-        self.disks.present = number;
+        let slot = self.disks.custody.do_without_disk(&mut self.node, clock());
+        let slot = slot.ok_or("the cluster has a set of quorum disks by now")?;
+        self.open_slot(slot, seat, None)?;
         self.seat.without_disk = true;
         self.write_seat();
-        self.node.start_alone(clock());
         let text = self.disks.silence.told().unwrap_or_default();
         self.journal.tell(telling::quorum_disk(text));
         Ok(())
@@ -203,34 +201,13 @@ impl Service {
             let what = "the quorum disk answers: this machine takes it by itself";
             return ask.reply.fail(Problem::new(code::REFUSED, what, next));
         }
-        let Some(seat) = silence.seat.filter(|_| self.seat.without_disk) else {
+        if !self.seat.without_disk {
             return;
-        };
-        match self.disks.contender(seat) {
-            Ok((number, contender)) => {
-                std::mem::replace(&mut self.contender, contender).leave();
-                self.disks.present = number;
-            }
-            Err(why) => {
-                self.journal.tell(telling::trouble("disk", why.to_string()));
-                return;
-            }
         }
         (self.seat.without_disk, self.seat.returns) = (false, true);
         self.write_seat();
         let text = "the quorum disk answers again: this machine contends for it, and runs no longer without it";
         self.journal.tell(telling::quorum_disk(text.to_owned()));
-        self.disks.wants = false;
-        self.term_is_over();
-        self.node.disk(clock(), DiskNews::Lost);
-    }
-
-    /// What a round on the disk proves.
-    pub(in crate::service::node) fn proof_at(&self, round: Instant) -> Instant {
-        if !self.seat.without_disk {
-            return round;
-        }
-        let silent = self.disks.silence.since;
-        silent.map_or(Instant::ZERO, |silent| silent.min(round))
+        self.disks.custody.disk_is_back(&mut self.node, clock());
     }
 }

@@ -1,13 +1,12 @@
 //! Every member has to see a disk before it may become the quorum disk.
 
-use super::find;
 use crate::service::admin::{Ask, Problem};
 use crate::service::node::inquiries::Inquiries;
 use crate::service::node::{Letter, Service};
 use quorum_core::change::code;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
-use quorum_core::views::DiskPlace;
+use quorum_core::views::{DiskPlace, DiskSet};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -44,9 +43,11 @@ impl Service {
         ticket: u64,
         place: DiskPlace,
     ) {
-        let (seat, letters) = (self.disks.seat.clone(), self.letters.clone());
+        // An earlier version looks for a disk of that name, and so shows that it knows no sets.
+        let is_a_test = place.wwid == DiskSet::NO_SINGLE_DISK;
+        let (finder, letters) = (self.finder(), self.letters.clone());
         std::thread::spawn(move || {
-            let why = find(&seat, &place).err();
+            let why = (!is_a_test).then(|| finder.find(&place).err()).flatten();
             let _ended = letters.send(Letter::DiskSeen(from, ticket, why));
         });
     }

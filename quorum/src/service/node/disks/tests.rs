@@ -1,7 +1,7 @@
 //! What a node hears late of its disk. The tests take the place of the service's thread, which a busy host lets wait.
 
 use crate::host::now;
-use crate::service::disk::{self, Told};
+use crate::service::disk;
 use crate::service::identity::Identity;
 use crate::service::node::{Letter, Places, Seat, Service, clock};
 use crate::service::store::Store;
@@ -9,6 +9,7 @@ use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Transaction, What};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::placement::Seen;
+use quorum_core::tenancy::custody::{LogJob, News, Slot};
 use quorum_core::update::Record;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -109,8 +110,12 @@ fn gives_orders(service: &mut Service) -> bool {
     epoch(service) != before
 }
 
+fn disk(service: &Service) -> &super::slots::OpenSlot {
+    &service.disks.slots[&Slot::FIRST]
+}
+
 fn has_disk(service: &Service) -> bool {
-    let ownership = service.contender.ownership();
+    let ownership = disk(service).contender.ownership();
     ownership.is_some_and(|ownership| ownership.check().is_ok())
 }
 
@@ -128,20 +133,22 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
     let mut service = service(&folder);
     wait(|| {
         turn(&mut service, Service::take);
-        service.disks.claimed.is_some()
+        // A node that has just booted claims the log as soon as it holds the disk.
+        disk(&service).ownership.is_some()
     });
     // When the log is open nobody feeds the arbiter any more, and it gives the disk up.
     let (mut of_log, mut others) = (Vec::new(), Vec::new());
     wait(|| {
         if of_log.is_empty() {
-            service.contender.feed(false);
+            disk(&service).contender.feed(false);
         }
         let letters = service.mailbox.try_iter();
-        let (new, rest): (Vec<_>, Vec<_>) =
-            letters.partition(|letter| matches!(letter, Letter::Disk(_)));
+        let (new, rest): (Vec<_>, Vec<_>) = letters.partition(
+            |letter| matches!(letter, Letter::Disk(_, news, _) if matches!(**news, News::Log(..))),
+        );
         of_log.extend(new);
         others.extend(rest);
-        let is_end = |letter: &Letter| matches!(letter, Letter::Contender(_, Told::Ended(_)));
+        let is_end = |letter: &Letter| matches!(letter, Letter::Disk(_, news, _) if matches!(**news, News::Ended(_)));
         others.iter().any(is_end)
     });
     // The thread that has opened it was late to tell.
@@ -161,10 +168,10 @@ fn a_node_that_hears_at_once_that_its_disk_was_lost_and_won_again_gives_orders()
     // Nobody feeds the arbiter.
     wait(|| !has_disk(&service));
     // As a write does that the disk has not answered.
-    service.writer.close();
+    disk(&service).writer.perform(LogJob::Close);
     // The arbiter takes the disk again, and the node hears of both when its lease is over.
     wait(|| {
-        service.contender.feed(false);
+        disk(&service).contender.feed(false);
         has_disk(&service) && !service.node.lease().acts(now())
     });
     assert!(gives_orders(&mut service), "the disk is held for nothing");

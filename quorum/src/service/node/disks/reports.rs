@@ -1,0 +1,125 @@
+//! What the journal and `status` get of what the custody reports.
+
+use crate::host::now;
+use crate::service::node::repeated::Repeated;
+use crate::service::node::{Service, telling};
+use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
+use quorum_core::tenancy::custody::Report;
+use quorum_core::views::DiskPlace;
+
+/// What has been reported, so that it is not reported with every try.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// Why it cannot contend for the quorum disk.
+    no_disk: Repeated,
+    /// Why the disk that counts is not found.
+    unseen: Option<String>,
+    /// Why the cluster cannot go to the disk that is wanted.
+    next_fails: String,
+    /// The node that this one is taking the disk from, if that has not given it away.
+    victim: Option<NodeNumber>,
+}
+
+impl Reports {
+    pub(super) fn unseen(&self) -> Option<String> {
+        self.unseen.clone()
+    }
+}
+
+impl Service {
+    /// What keeps this node from the quorum disk, or from its services.
+    pub(in crate::service::node) fn troubles(&self) -> Vec<String> {
+        let mut troubles = self.disks.troubles();
+        if self.node.waits_for_link() {
+            troubles.push(
+                "no network leads to this machine, and none has done so since its boot: it starts nothing, since another machine may run the \
+                 same. If every other machine is off and stays off: qctl cluster start --alone"
+                    .to_owned(),
+            );
+        }
+        if let Some(found) = self.node.contradiction() {
+            let node = self.name_of(found.node);
+            troubles.push(telling::contradiction(&found, &node));
+        }
+        troubles
+    }
+
+    pub(super) fn report(&mut self, report: Report) {
+        let reports = &mut self.disks.reports;
+        let happening = match report {
+            Report::Event(event) => return self.report_event(&event),
+            Report::Holds => return reports.no_disk.ends(),
+            Report::TermOver(why) => telling::term_over(&why),
+            Report::CannotContend(why) if reports.no_disk.is_news(now(), &why) => {
+                telling::trouble("disk", why)
+            }
+            Report::LogEnded(why) => telling::trouble("log", why),
+            Report::HasLeftFor(place) => telling::quorum_disk(format!(
+                "the cluster has gone to another quorum disk, {} ({}), as the log of this one says",
+                place.name, place.wwid
+            )),
+            Report::NotSeen(place, why) => {
+                let text = format!(
+                    "the quorum disk is {} ({}) now, and this machine does not see it: {why}. It is used as soon as it is there",
+                    place.name, place.wwid
+                );
+                if reports.unseen.replace(text.clone()).as_ref() == Some(&text) {
+                    return;
+                }
+                telling::quorum_disk(text)
+            }
+            Report::NextFails(why) if reports.next_fails != why => {
+                let Some(next) = &self.node.views().cluster.next_disk else {
+                    return;
+                };
+                let text = format!(
+                    "the cluster cannot go to the quorum disk {} yet: {why}. To keep the present one: qctl cluster disk {}",
+                    next.name, self.seat.disk
+                );
+                reports.next_fails = why;
+                telling::quorum_disk(text)
+            }
+            Report::OfTheSet(place, trouble) => {
+                reports.unseen = None;
+                let name = place.name;
+                telling::quorum_disk(match trouble {
+                    Some(why) => format!("this machine cannot use the quorum disk {name}: {why}"),
+                    None => format!("this machine can use the quorum disk {name} again"),
+                })
+            }
+            Report::CannotContend(_) | Report::NextFails(_) | _ => return,
+        };
+        self.journal.tell(happening);
+    }
+
+    pub(super) fn report_use(&mut self, place: &DiskPlace) {
+        self.disks.reports.unseen = None;
+        let (name, wwid) = (&self.seat.disk, &place.wwid);
+        let text = format!("this machine uses the quorum disk {name} ({wwid})");
+        self.journal.tell(telling::quorum_disk(text));
+    }
+
+    /// Names the node that this one has taken the disk from, too, if that had not given it away.
+    fn report_event(&mut self, event: &Event) {
+        let victim = &mut self.disks.reports.victim;
+        if let Event::Taking {
+            victim: key,
+            handed_over,
+        } = event
+        {
+            let parts = key.filter(|_| !handed_over).and_then(KeyParts::decode);
+            *victim = parts
+                .map(|parts| parts.node)
+                .filter(|node| *node != self.me);
+        } else if matches!(event, Event::Lost { .. }) {
+            *victim = None;
+        } else if matches!(event, Event::Held { .. })
+            && let Some(node) = victim.take()
+        {
+            self.journal.tell(telling::fenced(&self.name_of(node)));
+        }
+        if let Some(happening) = telling::of_disk(event) {
+            self.journal.tell(happening);
+        }
+    }
+}
