@@ -25,6 +25,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     schema!("cluster-console"),
     schema!("cluster-create"),
     schema!("cluster-disk"),
+    schema!("cluster-disks"),
     schema!("cluster-event"),
     schema!("cluster-groups"),
     schema!("cluster-invite"),

@@ -73,6 +73,7 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
             "qctl disk show {disk}   (does it answer, and who holds it?)"
         ));
     }
+    steps.extend(super::disk_set::next_steps(status));
     let is_stopped = |group: &&Group| group.wanted && group.state == "stopped";
     if status.groups.iter().any(|group| is_stopped(&group)) {
         steps.push("qctl cluster start   (the whole cluster was stopped)".to_owned());

@@ -1,5 +1,7 @@
 //! `qctl cluster create`: a cluster begins, with one machine and one shared disk.
 
+use super::disk::wwid_of;
+use super::disk_set;
 use super::host::Host;
 use super::listen::ListenArgs;
 use super::place::{self, Standing, TO_LEAVE, is_disk, taken};
@@ -12,10 +14,12 @@ use crate::log::cluster::{Rest, make_log};
 use crate::output::{GOOD, Report};
 use crate::words::quoted;
 use quorum::service::admin::possible_name;
-use quorum::service::founding::{Founding, FoundingError, LocalNode};
+use quorum::service::founding::{Founding, FoundingError, LocalNode, LogOnDisk};
 use quorum::service::node::{Seat, Status, is_out};
+use quorum::service::requests::NewDisk;
 use quorum_core::arbitration::Mode;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -29,9 +33,9 @@ const OWNED_WITHIN: Duration = Duration::from_secs(60);
 pub(super) struct Args {
     /// The cluster's name
     name: String,
-    /// The shared disk; every node has to see it
-    #[arg(long, value_name = "DISK")]
-    disk: String,
+    /// The shared disk, or each of three or five; every node has to see them
+    #[arg(long = "disk", value_name = "DISK", required = true)]
+    disks: Vec<String>,
     #[command(flatten)]
     listen: ListenArgs,
     /// The set of times: default, fast or classic
@@ -50,6 +54,7 @@ impl Args {
     /// Makes the cluster, and starts this machine's service.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         self.listen.check()?;
+        self.check_disks(context)?;
         let mut former = None;
         if let Some(seat) = place::seat(&self.host)? {
             self.refuse_another(&seat)?;
@@ -64,6 +69,26 @@ impl Args {
             former.settle(context);
         }
         created
+    }
+
+    /// Several disks are a set of different ones, before any is written.
+    fn check_disks(&self, context: &Context) -> Result<(), Failure> {
+        if self.disks.len() == 1 {
+            return Ok(());
+        }
+        disk_set::check_size(self.disks.len())?;
+        if self.mode == Mode::Spc2 {
+            let message = "under SCSI-2 a cluster has one quorum disk, because each challenge opens a disk to all nodes";
+            return Err(Failure::usage(message, "name one --disk"));
+        }
+        let mut names = BTreeMap::new();
+        for disk in &self.disks {
+            if let Some(twin) = names.insert(wwid_of(context, disk)?, disk) {
+                let message = format!("{twin} and {disk} are the same disk");
+                return Err(Failure::new(Exit::Unsafe, message, "qctl disk list"));
+            }
+        }
+        Ok(())
     }
 
     /// Another cluster is wanted than this machine belongs to. A service that does not run is not started only to say so.
@@ -96,16 +121,25 @@ impl Args {
             );
             return Err(taken(cluster, &but, TO_LEAVE));
         }
-        if self.disk != seat.disk && !is_disk(context, &self.disk, &status.disk.wwid) {
+        let set = disk_set::set_of(&status);
+        let has = |disk: &String| {
+            let mut list = set.list.iter();
+            *disk == seat.disk
+                || list.any(|one| one.disk == *disk || is_disk(context, disk, &one.wwid))
+        };
+        if let Some(other) = self.disks.iter().find(|disk| !has(disk)) {
             let but = format!(", on the quorum disk {}", seat.disk);
-            let next = format!("qctl cluster disk {}", quoted(&self.disk));
+            let next = match self.disks.len() {
+                1 => format!("qctl cluster disk {}", quoted(other)),
+                _ => "qctl cluster disk list; then add or replace".to_owned(),
+            };
             return Err(taken(cluster, &but, &next));
         }
         context.output.report(&Created {
             cluster: self.name,
             id: seat.cluster.clone(),
             node: status.seen_by,
-            disk: self.disk,
+            disk: self.disks.join(", "),
             wwid: status.disk.wwid,
             changed: false,
         })?;
@@ -125,32 +159,58 @@ impl Args {
         let founding = Founding::new(&places, &self.name, self.mode, self.profile.0, node);
         let founding = founding.map_err(failed)?;
         let label = founding.label();
-        let made = make_log(
-            "cluster create",
-            &self.disk,
-            (&label.cluster, label.id),
-            &label.times,
-            &self.consent,
-            Rest::IsEmptied,
-            context,
-        )?;
-        let Some(log) = made else {
+        let mut logs = Vec::new();
+        for disk in &self.disks {
+            logs.extend(make_log(
+                "cluster create",
+                disk,
+                (&label.cluster, label.id),
+                &label.times,
+                &self.consent,
+                Rest::IsEmptied,
+                context,
+            )?);
+        }
+        let Some(log) = logs.first().cloned() else {
             return Ok(Exit::Done);
         };
         let seat = founding.finish(&log).map_err(failed)?;
         start::service(&self.host)?;
         wait_for_owner(context, &self.host)?;
+        if logs.len() > 1 {
+            add_disks(context, &self.host, logs)?;
+        }
         let created = Created {
             cluster: seat.name,
             id: seat.cluster,
             node: seat.own_name,
-            disk: log.disk,
+            disk: if self.disks.len() > 1 {
+                self.disks.join(", ")
+            } else {
+                log.disk
+            },
             wwid: log.wwid,
             changed: true,
         };
         context.output.report(&created)?;
         Ok(Exit::Done)
     }
+}
+
+/// A cluster begins on its first disk, and gets the others as any running cluster does.
+fn add_disks(context: &mut Context, host: &Host, logs: Vec<LogOnDisk>) -> Result<(), Failure> {
+    let disks = logs.into_iter().map(|log| NewDisk {
+        wwid: log.wwid,
+        name: log.disk,
+        log_bytes: log.bytes,
+    });
+    let wish = disk_set::Wish {
+        disks: disks.collect(),
+        spares: Vec::new(),
+    };
+    let reason = "the quorum disks of its creation";
+    disk_set::want(host, &host.status()?, wish, reason, OWNED_WITHIN)?;
+    disk_set::wait_for_set(context, host, Instant::now() + OWNED_WITHIN)
 }
 
 /// This machine as a node, with the iSCSI credentials of the global options.

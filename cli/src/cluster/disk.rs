@@ -3,14 +3,15 @@
 //! Nothing is written before every member has seen the disk. Then it gets an empty log, and the owner hears that it is wanted: it takes the
 //! disk, writes "the cluster has gone there" as the last record on the present one, and goes on there. The others follow.
 
+use super::disk_set::{self, Terms, Wish};
 use super::host::Host;
 use crate::Context;
-use crate::disk::plan::{Consent, OVER_CONTENT};
+use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::log::cluster::{Rest, make_log};
 use crate::output::{GOOD, Report};
 use crate::words::quoted;
-use quorum::service::node::Seat;
+use quorum::service::node::{Seat, Status};
 use quorum::service::requests::{GetCheck, NewDisk, SeeDisk, WantDisk};
 use quorum_core::times::ClusterTimes;
 use serde_json::{Value, json};
@@ -18,49 +19,99 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 /// Every member answers within this time, or is named as one that does not.
-const SEEN_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const SEEN_WITHIN: Duration = Duration::from_secs(20);
 
 /// `qctl cluster disk`.
 #[derive(clap::Args, Debug)]
-#[command(mut_arg("yes", |yes| yes.help(OVER_CONTENT)))]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(after_help = "\
 Examples:
+  qctl cluster disk list
+  qctl cluster disk add /dev/mapper/q2 /dev/mapper/q3
+      three disks: any one of them may fail
+  qctl cluster disk replace /dev/mapper/q2 /dev/mapper/q4
   qctl cluster disk /dev/disk/by-id/wwn-0x6001405abc99
-      every member has to see it; what runs goes on
+      this one alone; every member has to see it
   qctl cluster disk /dev/disk/by-id/wwn-0x6001405abc12
       the present one: it stays, whatever was wanted before
 
-What is on the new disk is lost; the present one keeps what it has. Groups
-whose files are on the present quorum disk need another disk first.
-When the present disk is dead: qctl cluster recover --disk")]
+Groups keep running. What is on a new disk is lost; the others keep what they
+have. Groups whose files are on the quorum disk need another disk first.
+When the only disk or a majority is dead: qctl cluster recover --disk")]
 pub(super) struct Args {
-    /// The new quorum disk, as this host names it
-    #[arg(value_name = "DISK")]
-    disk: String,
-    /// Wait so long at most until every member uses it
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::positive_duration)]
-    wait: Duration,
-    /// Why, for the log
-    #[arg(long, value_name = "TEXT")]
-    reason: Option<String>,
+    #[command(subcommand)]
+    verb: Option<disk_set::Verb>,
+    /// The disk that is to be the only quorum disk, as this host names it
+    #[arg(value_name = "DISK", required = true)]
+    disk: Option<String>,
     #[command(flatten)]
-    consent: Consent,
-    #[command(flatten)]
-    host: Host,
+    terms: Terms,
 }
 
 impl Args {
-    /// Has the cluster go there, and waits for it.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let until = Instant::now() + self.wait;
-        let status = self.host.status()?;
+        match self.verb {
+            Some(verb) => verb.run(context),
+            None => {
+                let (disk, terms) = (self.disk.unwrap_or_default(), self.terms);
+                Move { disk, terms }.run(context)
+            }
+        }
+    }
+}
+
+/// To a single disk.
+struct Move {
+    disk: String,
+    terms: Terms,
+}
+
+impl Move {
+    /// From a set to this one disk.
+    fn shrink(self, context: &mut Context, status: Status) -> Result<Exit, Failure> {
+        let set = disk_set::set_of(&status);
+        let disk = disk_set::identify(context, &set, &self.disk)?;
+        let consent = &self.terms.consent;
+        if set.list.len() > 1 && !consent.yes && !consent.dry_run {
+            let message = format!(
+                "the cluster has {} quorum disks. With {} alone, its loss stops every failover. Nothing was changed",
+                set.list.len(),
+                self.disk
+            );
+            let next = "the same command with --yes; to exchange one disk: qctl cluster disk replace OLD NEW";
+            return Err(Failure::new(Exit::Unsafe, message, next));
+        }
+        let wwid = disk.wwid.clone();
+        let wish = Wish {
+            disks: vec![disk],
+            spares: Vec::new(),
+        };
+        if let Some(changed) = disk_set::change(context, &self.terms, &status, wish)? {
+            context.output.report(&Moved {
+                cluster: status.cluster,
+                disk: self.disk,
+                wwid,
+                before: status.disk.name,
+                changed,
+            })?;
+        }
+        Ok(Exit::Done)
+    }
+
+    /// Has the cluster go there, and waits for it.
+    fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        let until = Instant::now() + self.terms.wait;
+        let status = self.terms.host.status()?;
+        if status.disks.is_some() {
+            return self.shrink(context, status);
+        }
         if status.owner.is_none() {
             let message = "nobody owns the present quorum disk, and only its owner can leave it";
             let next = "qctl events   (why); if the disk is dead: qctl cluster recover --disk";
             return Err(Failure::new(Exit::NotReady, message, next));
         }
-        let wwid = self.wwid(context)?;
-        let known = self.host.config("cluster")?;
+        let wwid = wwid_of(context, &self.disk)?;
+        let known = self.terms.host.config("cluster")?;
         let is = |key: &str| known.get(key).is_some_and(|value| *value == wwid);
         let (is_present, is_next) = (is("cluster/disk"), is("cluster/next_disk"));
         let mut changed = !is_present;
@@ -71,24 +122,24 @@ impl Args {
             before: status.disk.name,
             changed,
         };
-        if self.consent.dry_run && is_next {
+        if self.terms.consent.dry_run && is_next {
             let message = format!("the cluster is on its way to {} already", self.disk);
             let next = "qctl events --of disk   (how far it is)";
             return Err(Failure::new(Exit::NotReady, message, next));
         }
-        if self.consent.dry_run && is_present {
+        if self.terms.consent.dry_run && is_present {
             context.output.report(&outcome(self.disk, wwid, false))?;
             return Ok(Exit::Done);
         }
         if !is_present && !is_next {
-            self.refuse_unseen(context, &wwid)?;
+            refuse_unseen(context, &self.terms.host, &self.disk, &wwid)?;
         }
         if is_present || !is_next {
             // The present one is wanted, too: whatever was wanted before is not any more.
             let log_bytes = if is_present {
                 None
             } else {
-                match self.make(context)? {
+                match empty_log(context, &self.terms.host, &self.disk, &self.terms.consent)? {
                     Some(bytes) => bytes,
                     None => return Ok(Exit::Done),
                 }
@@ -98,82 +149,98 @@ impl Args {
                 name: self.disk.clone(),
                 log_bytes,
             };
-            let reason = self.reason.as_deref().unwrap_or("another quorum disk");
-            let asked = self.host.change(&WantDisk { disk }, reason, self.wait)?;
+            let reason = self
+                .terms
+                .reason
+                .as_deref()
+                .unwrap_or("another quorum disk");
+            let asked = self
+                .terms
+                .host
+                .change(&WantDisk { disk }, reason, self.terms.wait)?;
             changed |= asked.changed;
         }
-        wait_for_all(context, &self.host, &wwid, until)?;
+        wait_for_all(context, &self.terms.host, &wwid, until)?;
         context.output.report(&outcome(self.disk, wwid, changed))?;
         Ok(Exit::Done)
     }
+}
 
-    /// The disk's world-wide name: without one no node could tell it from others.
-    fn wwid(&self, context: &Context) -> Result<String, Failure> {
-        crate::disk::opening::refuse_missing(&self.disk)?;
-        let options = scsi::disk::Options::default();
-        let found = crate::disk::opening::open(&self.disk, &context.global, &options)?;
-        found.identity.wwid.ok_or_else(|| {
-            Failure::new(
-                Exit::Unsafe,
-                format!(
-                    "{} tells no world-wide name: other nodes would not know it",
-                    self.disk
-                ),
-                "name a disk that has one: qctl disk list",
-            )
-        })
-    }
-
-    fn refuse_unseen(&self, context: &mut Context, wwid: &str) -> Result<(), Failure> {
-        context
-            .output
-            .progress("asking every member whether it sees the disk");
-        let disk = SeeDisk {
-            wwid: wwid.to_owned(),
-            name: self.disk.clone(),
-            ..SeeDisk::default()
-        };
-        let unseen = self.host.ask(&disk, SEEN_WITHIN);
-        context.output.progress("");
-        let unseen = unseen?;
-        let Some((node, why)) = unseen.first_key_value() else {
-            return Ok(());
-        };
-        let nodes: Vec<&str> = unseen.keys().map(String::as_str).collect();
-        Err(Failure::new(
+/// The disk's world-wide name: without one no node could tell it from others.
+pub(super) fn wwid_of(context: &Context, disk: &str) -> Result<String, Failure> {
+    crate::disk::opening::refuse_missing(disk)?;
+    let options = scsi::disk::Options::default();
+    let found = crate::disk::opening::open(disk, &context.global, &options)?;
+    found.identity.wwid.ok_or_else(|| {
+        Failure::new(
             Exit::Unsafe,
-            format!(
-                "{} does not see {}: {why}. Nothing was changed",
-                nodes.join(" and "),
-                self.disk
-            ),
-            format!("qctl disk list   (on {node}); connect it there, and the same command again"),
-        ))
-    }
+            format!("{disk} tells no world-wide name: other nodes would not know it"),
+            "name a disk that has one: qctl disk list",
+        )
+    })
+}
 
-    /// Makes an empty log there. None when it was a dry run, else the bytes that it has.
-    fn make(&self, context: &mut Context) -> Result<Option<Option<(u64, u64)>>, Failure> {
-        let unreadable =
-            |why: String| Failure::new(Exit::CannotOpen, why, "sudo, and the same command");
-        let seat =
-            Seat::read(&self.host.places().state).map_err(|why| unreadable(why.to_string()))?;
-        let seat = seat.ok_or_else(|| unreadable("this machine belongs to no cluster".into()))?;
-        let (Some(id), Some(mode), Some(profile)) = (seat.id(), seat.mode(), seat.profile()) else {
-            unreachable!("a seat is checked when it is read")
-        };
-        let times = ClusterTimes::of(profile, mode).arbitration;
-        let cluster = (seat.name.as_str(), id);
-        let made = make_log(
-            "cluster disk",
-            &self.disk,
-            cluster,
-            &times,
-            &self.consent,
-            Rest::IsEmptied,
-            context,
-        )?;
-        Ok(made.map(|log| log.bytes))
-    }
+pub(super) fn refuse_unseen(
+    context: &mut Context,
+    host: &Host,
+    name: &str,
+    wwid: &str,
+) -> Result<(), Failure> {
+    context
+        .output
+        .progress("asking every member whether it sees the disk");
+    let disk = SeeDisk {
+        wwid: wwid.to_owned(),
+        name: name.to_owned(),
+        ..SeeDisk::default()
+    };
+    let unseen = host.ask(&disk, SEEN_WITHIN);
+    context.output.progress("");
+    let unseen = unseen?;
+    let Some((node, why)) = unseen.first_key_value() else {
+        return Ok(());
+    };
+    let nodes: Vec<&str> = unseen.keys().map(String::as_str).collect();
+    Err(Failure::new(
+        Exit::Unsafe,
+        format!(
+            "{} does not see {name}: {why}. Nothing was changed",
+            nodes.join(" and ")
+        ),
+        format!("qctl disk list   (on {node}); connect it there, and the same command again"),
+    ))
+}
+
+/// Makes an empty log there. None when it was a dry run, else the bytes that it has.
+pub(super) fn empty_log(
+    context: &mut Context,
+    host: &Host,
+    disk: &str,
+    consent: &Consent,
+) -> Result<Option<Option<(u64, u64)>>, Failure> {
+    let seat = own_seat(host)?;
+    let (Some(id), Some(mode), Some(profile)) = (seat.id(), seat.mode(), seat.profile()) else {
+        unreachable!("a seat is checked when it is read")
+    };
+    let times = ClusterTimes::of(profile, mode).arbitration;
+    let cluster = (seat.name.as_str(), id);
+    let made = make_log(
+        "cluster disk",
+        disk,
+        cluster,
+        &times,
+        consent,
+        Rest::IsEmptied,
+        context,
+    )?;
+    Ok(made.map(|log| log.bytes))
+}
+
+pub(super) fn own_seat(host: &Host) -> Result<Seat, Failure> {
+    let unreadable =
+        |why: String| Failure::new(Exit::CannotOpen, why, "sudo, and the same command");
+    let seat = Seat::read(&host.places().state).map_err(|why| unreadable(why.to_string()))?;
+    seat.ok_or_else(|| unreadable("this machine belongs to no cluster".into()))
 }
 
 /// Waits until the cluster is there, and then for every member that lives.

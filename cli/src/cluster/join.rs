@@ -11,7 +11,7 @@ use crate::output::{GOOD, Report};
 use quorum::service::comms::JoinError;
 use quorum::service::founding::request_admission;
 use quorum::service::invite::Token;
-use quorum::service::node::{OTHER_CLUSTER, Seat, Status};
+use quorum::service::node::{DiskNames, OTHER_CLUSTER, Seat, Status};
 use quorum::service::requests::{Invitation, Invite, Reseat};
 use scsi::disk::Options;
 use serde_json::{Value, json};
@@ -80,9 +80,9 @@ Examples:
 pub(super) struct Join {
     #[command(flatten)]
     listen: ListenArgs,
-    /// The quorum disk, where this host names it otherwise than the others
-    #[arg(long, value_name = "DISK")]
-    disk: Option<String>,
+    /// The quorum disk, where this host names it otherwise than the others; of several, each as WWN=DISK
+    #[arg(long = "disk", value_name = "[WWN=]DISK")]
+    disks: Vec<String>,
     #[command(flatten)]
     host: Host,
 }
@@ -92,7 +92,16 @@ impl Join {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         // Whoever has mistyped something is told so before this machine forgets anything.
         self.listen.check()?;
+        let names = self.disk_names(context)?;
         let token = token(context)?;
+        if !names.is_empty() {
+            let state = self.host.places().state;
+            let kept = DiskNames::read(&state).and_then(|mut kept| {
+                kept.0.extend(names);
+                kept.write(&state)
+            });
+            kept.map_err(|why| place::unreadable(&why))?;
+        }
         let (mut former, mut kept) = (None, None);
         if let Some(seat) = place::seat(&self.host)? {
             match place::standing(context, &self.host, &seat)? {
@@ -106,6 +115,39 @@ impl Join {
             former.settle(context);
         }
         joined
+    }
+
+    /// The disk that was named without a world-wide name.
+    fn disk(&self) -> Option<&String> {
+        self.disks.iter().find(|text| with_wwid(text).is_none())
+    }
+
+    /// Those that were named with one, each checked against the disk itself.
+    fn disk_names(&self, context: &Context) -> Result<Vec<(String, String)>, Failure> {
+        if self
+            .disks
+            .iter()
+            .filter(|text| with_wwid(text).is_none())
+            .count()
+            > 1
+        {
+            let next = "qctl cluster disk list --json   (on a node: it has the world-wide names)";
+            return Err(Failure::usage(
+                "of several disks, name each as --disk WWN=DISK",
+                next,
+            ));
+        }
+        let named = self.disks.iter().filter_map(|text| with_wwid(text));
+        let checked = named.map(|(wanted, disk)| {
+            let found = super::disk::wwid_of(context, disk)?;
+            let digits = |wwid: &str| wwid.rsplit(['.', 'x']).next().map(str::to_ascii_lowercase);
+            if digits(&found) != digits(wanted) {
+                let message = format!("{disk} is the disk {found}, not {wanted}");
+                return Err(Failure::new(Exit::Unsafe, message, "qctl disk list"));
+            }
+            Ok((found, disk.to_owned()))
+        });
+        checked.collect()
     }
 
     /// This machine is a node already. Of the same cluster, and as it is wanted: then all is done.
@@ -129,7 +171,7 @@ impl Join {
         }
         let is_another =
             |disk: &String| *disk != seat.disk && !place::is_disk(context, disk, &status.disk.wwid);
-        if self.disk.as_ref().is_some_and(is_another) {
+        if self.disk().is_some_and(is_another) {
             let but = format!(", and names its quorum disk {}", seat.disk);
             return Err(taken(cluster, &but, "qctl status"));
         }
@@ -188,7 +230,11 @@ impl Join {
         let known = kept.as_ref().map(|seat| seat.disk.clone());
         let known = known.filter(|disk| look_at_disk(context, disk, &admission.wwid).is_none());
         let wwid = admission.wwid.clone();
-        let seat = node.seat(admission, self.disk.or(known));
+        let named = DiskNames::read(&places.state)
+            .unwrap_or_default()
+            .0
+            .remove(&wwid);
+        let seat = node.seat(admission, self.disk().cloned().or(named).or(known));
         let reseat = Reseat {
             seat: seat.clone(),
             anew: kept.is_some_and(|kept| kept.node != seat.node),
@@ -206,6 +252,12 @@ impl Join {
         })?;
         Ok(Exit::Done)
     }
+}
+
+/// `WWN=DISK`. The name of a disk may have `=` in it, too, but only behind a slash or a colon.
+fn with_wwid(text: &str) -> Option<(&str, &str)> {
+    let pair = text.split_once('=');
+    pair.filter(|(wwid, _)| !wwid.contains(['/', ':']))
 }
 
 /// Why the cluster did not let this machine in. A machine that was refused may show the same token again.

@@ -31,6 +31,7 @@ pub(crate) mod config;
 pub(crate) mod console;
 mod create;
 mod disk;
+mod disk_set;
 pub(crate) mod events;
 mod figures;
 pub(crate) mod group;
@@ -86,7 +87,7 @@ enum Verb {
     Join(join::Join),
     /// Give the cluster an address that always leads to a living machine
     Address(address::Args),
-    /// Go to another quorum disk while everything runs
+    /// List, add, remove or replace quorum disks while everything runs
     Disk(disk::Args),
     /// After a catastrophe, make a new log from one copy of the database
     Recover(recover::Args),

@@ -95,12 +95,18 @@ impl Report for Page {
         writeln!(page)?;
         Groups::new(status.groups.clone()).text(page)?;
         let disk = &status.disk;
-        write!(page, "\nDISK      {}   ", disk.name)?;
+        match &status.disks {
+            Some(set) => write!(page, "\nDISKS     {}   ", super::disk_set::summary(set)),
+            None => write!(page, "\nDISK      {}   ", disk.name),
+        }?;
         match (&status.owner, disk.proof_age_ms) {
             (Some(owner), Some(age)) => writeln!(page, "held by {owner}, proved {age} ms ago"),
             (Some(owner), None) => writeln!(page, "held by {owner}"),
             (None, _) => writeln!(page, "{BAD}nobody is known to hold it{BAD:#}"),
         }?;
+        if let Some(set) = &status.disks {
+            super::disk_set::lines(set, page)?;
+        }
         for (line, step) in next_steps(status).iter().enumerate() {
             let heading = if line == 0 { "\nNEXT" } else { "" };
             let width = if line == 0 { 11 } else { 10 };

@@ -10,6 +10,7 @@ mod bad_input;
 mod changing;
 mod checking;
 mod console;
+mod disk_sets;
 mod failing;
 #[path = "../common/folder.rs"]
 mod folder;

@@ -50,7 +50,7 @@ impl Target {
     }
 
     /// The address at which it is served.
-    fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         let rest = self.disk.strip_prefix("iscsi://").unwrap();
         rest.split('/').next().unwrap()
     }

@@ -1,0 +1,461 @@
+//! `qctl cluster disk list`, `add`, `remove`, `replace` and `spare`: the set of quorum disks, while everything runs.
+//!
+//! Nothing is written before every member has seen the new disks. Then each gets an empty log, and the owner hears which set is wanted.
+//! It takes the disks, copies its log to them and changes the set, also when this command has ended meanwhile.
+
+use super::disk::{SEEN_WITHIN, empty_log, own_seat, refuse_unseen, wwid_of};
+use super::host::Host;
+use crate::Context;
+use crate::disk::plan::{Consent, OVER_CONTENT};
+use crate::exit::{Exit, Failure, Outcome};
+use crate::output::{BAD, GOOD, Report};
+use crate::words::quoted;
+use quorum::service::node::{DiskSet, SetDisk, Status};
+use quorum::service::requests::{NewDisk, SeeDisk, WantDisks};
+use quorum_core::views;
+use serde_json::{Value, json};
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+/// What can be done with the set.
+#[derive(clap::Subcommand, Debug)]
+pub(super) enum Verb {
+    /// The quorum disks, and which of them respond
+    List {
+        #[command(flatten)]
+        host: Host,
+    },
+    /// Add two disks, or four: a set has 1, 3 or 5
+    Add {
+        /// The new disks, as this host names them; or spares
+        #[arg(value_name = "DISK", required = true)]
+        disks: Vec<String>,
+        #[command(flatten)]
+        terms: Terms,
+    },
+    /// Remove two disks, or four; or a spare
+    Remove {
+        /// As the list names them, or by their world-wide names
+        #[arg(value_name = "DISK", required = true)]
+        disks: Vec<String>,
+        #[command(flatten)]
+        terms: Terms,
+    },
+    /// Put another disk in the place of one, which may be dead
+    Replace {
+        /// As the list names it, or by its world-wide name
+        #[arg(value_name = "OLD")]
+        old: String,
+        /// The new disk, as this host names it; or a spare
+        #[arg(value_name = "NEW")]
+        new: String,
+        #[command(flatten)]
+        terms: Terms,
+    },
+    /// Add a disk that takes the place of one that has not responded for a minute
+    Spare {
+        /// The disk, as this host names it
+        #[arg(value_name = "DISK")]
+        disk: String,
+        #[command(flatten)]
+        terms: Terms,
+    },
+}
+
+/// What every change of the quorum disks takes.
+#[derive(clap::Args, Debug)]
+#[command(mut_arg("yes", |yes| yes.help(OVER_CONTENT)))]
+pub(super) struct Terms {
+    /// Wait so long at most until the change is made
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::positive_duration)]
+    pub(super) wait: Duration,
+    /// Why, for the log
+    #[arg(long, value_name = "TEXT")]
+    pub(super) reason: Option<String>,
+    #[command(flatten)]
+    pub(super) consent: Consent,
+    #[command(flatten)]
+    pub(super) host: Host,
+}
+
+/// The disks that are wanted, and the spares.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Wish {
+    pub(super) disks: Vec<NewDisk>,
+    pub(super) spares: Vec<NewDisk>,
+}
+
+impl Verb {
+    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        let (terms, out, new, is_spare) = match self {
+            Self::List { host } => {
+                let set = Set::of(host.status()?, None);
+                context.output.report(&set)?;
+                return Ok(Exit::Done);
+            }
+            Self::Add { disks, terms } => (terms, Vec::new(), disks, false),
+            Self::Remove { disks, terms } => (terms, disks, Vec::new(), false),
+            Self::Replace { old, new, terms } => (terms, vec![old], vec![new], false),
+            Self::Spare { disk, terms } => (terms, Vec::new(), vec![disk], true),
+        };
+        let status = terms.host.status()?;
+        let set = set_of(&status);
+        let mut wish = Wish::of(&set);
+        for name in &new {
+            let disk = identify(context, &set, name)?;
+            let has = |disks: &[NewDisk]| disks.iter().any(|one| one.wwid == disk.wwid);
+            if is_spare && has(&wish.disks) {
+                let message = format!("{name} is one of the quorum disks, so it cannot be a spare");
+                return Err(Failure::new(
+                    Exit::Unsafe,
+                    message,
+                    "qctl cluster disk list",
+                ));
+            }
+            if is_spare && !has(&wish.spares) {
+                wish.spares.push(disk);
+            } else if !is_spare && !has(&wish.disks) {
+                wish.spares.retain(|spare| spare.wwid != disk.wwid);
+                wish.disks.push(disk);
+            }
+        }
+        // The same command a second time finds its disks gone, and changes nothing.
+        let is_repeated = !new.is_empty() && wish == Wish::of(&set);
+        for name in &out {
+            match identify(context, &set, name) {
+                Ok(disk) => wish.forget(&disk.wwid),
+                Err(_) if is_repeated => {}
+                Err(_) => {
+                    let message = format!("{name} is none of the quorum disks");
+                    return Err(Failure::new(
+                        Exit::NoSuch,
+                        message,
+                        "qctl cluster disk list",
+                    ));
+                }
+            }
+        }
+        let Some(changed) = change(context, &terms, &status, wish)? else {
+            return Ok(Exit::Done);
+        };
+        let set = Set::of(terms.host.status()?, Some(changed));
+        context.output.report(&set)?;
+        Ok(Exit::Done)
+    }
+}
+
+impl Wish {
+    /// As things are, or are about to be. The service knows where the logs of these disks are.
+    pub(super) fn of(set: &DiskSet) -> Self {
+        let those =
+            |is: fn(&SetDisk) -> bool| set.list.iter().filter(|one| is(one)).map(known).collect();
+        Self {
+            disks: those(|one| one.wanted),
+            spares: those(|one| one.spare && !one.wanted),
+        }
+    }
+
+    fn forget(&mut self, wwid: &str) {
+        self.disks.retain(|disk| disk.wwid != wwid);
+        self.spares.retain(|disk| disk.wwid != wwid);
+    }
+
+    /// Are these the same disks in the same roles?
+    fn is_like(&self, other: &Self) -> bool {
+        let wwids = |disks: &[NewDisk]| {
+            let wwids = disks.iter().map(|disk| disk.wwid.clone());
+            wwids.collect::<std::collections::BTreeSet<_>>()
+        };
+        wwids(&self.disks) == wwids(&other.disks) && wwids(&self.spares) == wwids(&other.spares)
+    }
+}
+
+fn known(disk: &SetDisk) -> NewDisk {
+    NewDisk {
+        wwid: disk.wwid.clone(),
+        name: disk.disk.clone(),
+        log_bytes: None,
+    }
+}
+
+/// The set of this cluster; of a single disk, that one.
+pub(super) fn set_of(status: &Status) -> DiskSet {
+    let responds = status.owner.is_some();
+    let single = || SetDisk {
+        disk: status.disk.name.clone(),
+        wwid: status.disk.wwid.clone(),
+        state: if responds {
+            "current"
+        } else {
+            "not-responding"
+        }
+        .to_owned(),
+        counts: true,
+        wanted: true,
+        spare: false,
+    };
+    status.disks.clone().unwrap_or_else(|| DiskSet {
+        needed: 1,
+        may_fail: 0,
+        changing: false,
+        list: vec![single()],
+    })
+}
+
+/// The disk of that name. One of the set is not opened: it may be dead.
+pub(super) fn identify(context: &Context, set: &DiskSet, name: &str) -> Result<NewDisk, Failure> {
+    let mut list = set.list.iter();
+    if let Some(disk) = list.find(|disk| disk.disk == name || disk.wwid == name) {
+        return Ok(known(disk));
+    }
+    Ok(NewDisk {
+        wwid: wwid_of(context, name)?,
+        name: name.to_owned(),
+        log_bytes: None,
+    })
+}
+
+/// Refuses a number of disks that no set has.
+pub(super) fn check_size(disks: usize) -> Result<(), Failure> {
+    if views::DiskSet::SIZES.contains(&disks) {
+        return Ok(());
+    }
+    let message = format!(
+        "that would make {disks} quorum disks. A set has 1, 3 or 5: an even number survives no more losses than the odd one below it. \
+         Nothing was changed"
+    );
+    let next = "name two disks at a time; to exchange one: qctl cluster disk replace OLD NEW";
+    Err(Failure::new(Exit::Unsafe, message, next))
+}
+
+/// Has the cluster go to these disks, and waits for it. None after a dry run, else whether anything had to change.
+pub(super) fn change(
+    context: &mut Context,
+    terms: &Terms,
+    status: &Status,
+    mut wish: Wish,
+) -> Result<Option<bool>, Failure> {
+    let (host, set) = (&terms.host, set_of(status));
+    let until = Instant::now() + terms.wait;
+    check_size(wish.disks.len())?;
+    let changes = !wish.is_like(&Wish::of(&set));
+    if changes {
+        refuse_unready(host, status)?;
+        let is_new = |disk: &&mut NewDisk| set.list.iter().all(|one| one.wwid != disk.wwid);
+        let all = wish.disks.iter_mut().chain(&mut wish.spares);
+        let mut new: Vec<&mut NewDisk> = all.filter(is_new).collect();
+        for disk in &new {
+            refuse_unseen(context, host, &disk.name, &disk.wwid)?;
+        }
+        for disk in &mut new {
+            let made = empty_log(context, host, &disk.name, &terms.consent)?;
+            disk.log_bytes = made.flatten();
+        }
+        if terms.consent.dry_run {
+            if new.is_empty() {
+                let names: Vec<&str> = wish.disks.iter().map(|one| one.name.as_str()).collect();
+                let text = format!("would make these the quorum disks: {}", names.join(", "));
+                context.output.message(&text);
+            }
+            return Ok(None);
+        }
+        let reason = terms
+            .reason
+            .as_deref()
+            .unwrap_or("other quorum disks are wanted");
+        want(host, status, wish, reason, terms.wait)?;
+    }
+    if !terms.consent.dry_run {
+        wait_for_set(context, host, until)?;
+    }
+    Ok(Some(changes))
+}
+
+/// Tells the owner which disks are wanted. Those that are new have their empty logs.
+pub(super) fn want(
+    host: &Host,
+    status: &Status,
+    wish: Wish,
+    reason: &str,
+    within: Duration,
+) -> Result<(), Failure> {
+    // Only the seat knows where the log of a single disk is.
+    let seat = status.disks.is_none().then(|| own_seat(host)).transpose()?;
+    let present = NewDisk {
+        wwid: status.disk.wwid.clone(),
+        name: status.disk.name.clone(),
+        log_bytes: seat.and_then(|seat| seat.log_bytes),
+    };
+    let Wish { disks, spares } = wish;
+    let wish = WantDisks {
+        disks,
+        spares,
+        present,
+    };
+    host.change(&wish, reason, within).map(drop)
+}
+
+/// What would refuse the wish is found before any disk is written.
+fn refuse_unready(host: &Host, status: &Status) -> Result<(), Failure> {
+    if status.owner.is_none() {
+        let message = "nobody owns the quorum disks, and only their owner can change them";
+        let next = "qctl events   (why); if a majority of them is lost for good: qctl cluster recover --help";
+        return Err(Failure::new(Exit::NotReady, message, next));
+    }
+    if status.disks.is_some() {
+        return Ok(());
+    }
+    if host
+        .config("cluster/mode")?
+        .values()
+        .any(|mode| mode == "scsi2")
+    {
+        let message = "under SCSI-2 a cluster has one quorum disk, because each challenge opens a disk to all nodes";
+        let next = "qctl disk check DISK   (does it have persistent reservations?)";
+        return Err(Failure::new(Exit::Unsafe, message, next));
+    }
+    let test = SeeDisk {
+        wwid: views::DiskSet::NO_SINGLE_DISK.to_owned(),
+        name: views::DiskSet::NO_SINGLE_DISK.to_owned(),
+        ..SeeDisk::default()
+    };
+    let old: Vec<String> = host.ask(&test, SEEN_WITHIN)?.into_keys().collect();
+    if old.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "{} runs an earlier version of qctl, or does not answer. That version cannot own a set of disks. Nothing was changed",
+        old.join(" and ")
+    );
+    let next = "upgrade qctl there (groups keep running), then the same command again";
+    Err(Failure::new(Exit::Unsafe, message, next))
+}
+
+/// Waits until no change of the set is under way.
+pub(super) fn wait_for_set(
+    context: &mut Context,
+    host: &Host,
+    until: Instant,
+) -> Result<(), Failure> {
+    loop {
+        let set = set_of(&host.status()?);
+        if !set.changing {
+            context.output.progress("");
+            return Ok(());
+        }
+        let lacking = set.list.iter().filter(|one| one.wanted && !one.counts);
+        let lacking: Vec<&str> = lacking.map(|one| one.disk.as_str()).collect();
+        let waits_for = match lacking.as_slice() {
+            [] => "the owner to change the set".to_owned(),
+            disks => format!("the owner to write its log to {}", disks.join(" and ")),
+        };
+        if Instant::now() >= until {
+            context.output.progress("");
+            let message = format!("the change is wanted, and still waits for {waits_for}");
+            let next = "qctl events --of disk   (why); the same command waits on";
+            return Err(Failure::new(Exit::TimedOut, message, next).outcome(Outcome::Done));
+        }
+        context.output.progress(&format!("waiting for {waits_for}"));
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// The disks, a line each, behind this heading.
+pub(super) fn lines(set: &DiskSet, page: &mut dyn Write) -> io::Result<()> {
+    let width = set.list.iter().map(|one| one.disk.len()).max().unwrap_or(0);
+    for disk in &set.list {
+        write!(page, "{:10}{:width$}   ", "", disk.disk)?;
+        match disk.state.as_str() {
+            "not-responding" => write!(page, "{BAD}does not respond{BAD:#}"),
+            "catching-up" => write!(page, "being added"),
+            other => write!(page, "{other}"),
+        }?;
+        let role = match (
+            disk.counts && !disk.wanted,
+            disk.spare && disk.state != "spare",
+        ) {
+            (true, _) => ", being removed",
+            (false, true) => " (spare)",
+            (false, false) => "",
+        };
+        writeln!(page, "{role}")?;
+    }
+    Ok(())
+}
+
+/// How many there are, and how many may fail.
+pub(super) fn summary(set: &DiskSet) -> String {
+    let all = set.list.iter().filter(|one| one.counts).count();
+    let may_fail = match set.may_fail {
+        0 => "none".to_owned(),
+        more => format!("any {more}"),
+    };
+    match all {
+        1 => "1 disk, which must not fail".to_owned(),
+        all => format!("{all} disks, {} needed, {may_fail} may fail", set.needed),
+    }
+}
+
+/// What to do about disks that do not respond.
+pub(super) fn next_steps(status: &Status) -> impl Iterator<Item = String> {
+    let disks = status.disks.iter().flat_map(|set| &set.list);
+    disks.filter(|one| one.state == "not-responding").map(|one| {
+        let disk = quoted(&one.disk);
+        if one.counts {
+            format!("bring {disk} back. If it is gone for good: qctl cluster disk replace {disk} NEW")
+        } else {
+            format!("bring {disk} back. If it is gone for good: qctl cluster disk remove {disk}")
+        }
+    })
+}
+
+struct Set {
+    cluster: String,
+    owner: Option<String>,
+    disks: DiskSet,
+    /// None when they are only listed.
+    changed: Option<bool>,
+}
+
+impl Set {
+    fn of(status: Status, changed: Option<bool>) -> Self {
+        Self {
+            disks: set_of(&status),
+            cluster: status.cluster,
+            owner: status.owner,
+            changed,
+        }
+    }
+}
+
+impl Report for Set {
+    fn schema(&self) -> &'static str {
+        "cluster-disks"
+    }
+
+    fn json(&self) -> Value {
+        json!({
+            "cluster": self.cluster,
+            "owner": self.owner,
+            "disks": self.disks,
+            "changed": self.changed.unwrap_or(false),
+        })
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        let word = match self.changed {
+            None => "DISKS",
+            Some(true) => "done",
+            Some(false) => "unchanged",
+        };
+        write!(page, "{GOOD}{word:10}{GOOD:#}{}", summary(&self.disks))?;
+        match &self.owner {
+            Some(owner) => writeln!(page, "; held by {owner}"),
+            None => writeln!(
+                page,
+                "; {BAD}nobody owns them{BAD:#}, so this is what was known last"
+            ),
+        }?;
+        lines(&self.disks, page)
+    }
+}

@@ -1,0 +1,139 @@
+//! Three quorum disks: any one of them may fail, and the set changes while everything runs.
+
+use crate::world::{Target, World, until};
+use serde_json::Value;
+
+fn disks(world: &World, host: &str) -> Value {
+    world.run(host, &["cluster", "disk", "list"]).done()["disks"].take()
+}
+
+fn until_state(world: &World, host: &str, disk: &str, state: &str) {
+    until("the state of a disk", || {
+        let disks = disks(world, host);
+        let mut list = disks["list"].as_array()?.iter();
+        list.any(|one| one["disk"] == disk && one["state"] == state)
+            .then_some(())
+    });
+}
+
+fn until_owner(world: &World, host: &str) {
+    until("the node to be the owner", || {
+        (world.run(host, &["status"]).document["owner"] == host).then_some(())
+    });
+}
+
+fn set(world: &World, host: &str, value: &str) {
+    let entry = format!("apps/shop={value}");
+    world.run(host, &["config", "set", &entry]).done();
+}
+
+fn shop(world: &World, host: &str) -> Value {
+    world.run(host, &["config", "get", "apps/shop"]).done()["values"]["apps/shop"].take()
+}
+
+fn add(world: &World) -> [Target; 2] {
+    let new = ["second", "third"].map(|name| world.another_disk(name));
+    let add = ["cluster", "disk", "add", &new[0].disk, &new[1].disk];
+    assert_eq!(world.run("a", &add).done()["changed"], true);
+    assert_eq!(world.run("a", &add).done()["changed"], false);
+    new
+}
+
+#[test]
+fn a_running_cluster_gets_three_disks_and_fails_over_without_its_first_one() {
+    let mut world = World::cluster(&["a", "b"]);
+    world.create_witness("a", "web").done();
+    world.run("a", &["group", "move", "web", "b"]).done();
+    let before = world.runs_on("web");
+    let even = world.another_disk("even");
+    let add_one = ["cluster", "disk", "add", &even.disk];
+    world.run("a", &add_one).refused(107, "1, 3 or 5");
+    let _new = add(&world);
+    assert_eq!(disks(&world, "b")["may_fail"], 1);
+    let plan = world.run("b", &["plan", "disk-fails"]).done();
+    assert!(plan["what"].as_str().unwrap().contains("one of the 3"));
+    let alone = ["cluster", "disk", &even.disk];
+    world.run("a", &alone).refused(107, "has 3 quorum disks");
+
+    let (first, address) = (world.disk.clone(), world.silence_disk());
+    set(&world, "b", "open");
+    until_state(&world, "b", &first, "not-responding");
+    let status = world.run("b", &["status"]);
+    assert_eq!(status.code, 36);
+    let problem = status.document["problems"][0].as_str().unwrap();
+    assert!(problem.contains("no other may fail"), "{problem}");
+
+    world.kill_host("a");
+    until_owner(&world, "b");
+    assert_eq!(shop(&world, "b"), "open");
+    world.bring_disk_back(&address);
+    until_state(&world, "b", &first, "current");
+    assert_eq!(world.runs_on("web"), before, "it has run on");
+}
+
+#[test]
+fn a_node_that_was_off_during_three_replacements_finds_the_present_disks() {
+    let world = World::cluster(&["a", "b"]);
+    let old = add(&world);
+    set(&world, "a", "open");
+    world.kill_host("b");
+    let new = ["fourth", "fifth", "sixth"].map(|name| world.another_disk(name));
+    for (old, new) in [&world.disk, &old[0].disk, &old[1].disk]
+        .into_iter()
+        .zip(&new)
+    {
+        let replace = ["cluster", "disk", "replace", old, &new.disk];
+        assert_eq!(world.run("a", &replace).done()["changed"], true);
+    }
+    set(&world, "a", "closed");
+    world.kill_host("a");
+
+    // All disks that it knows are there and undefended, and none of them counts.
+    world.run("b", &["cluster", "start"]).done();
+    until_owner(&world, "b");
+    assert_eq!(shop(&world, "b"), "closed");
+    for disk in &new {
+        until_state(&world, "b", &disk.disk, "current");
+    }
+    let remove = ["cluster", "disk", "remove", &new[0].disk, &new[1].disk];
+    let left = world.run("b", &remove).done();
+    assert_eq!(left["disks"]["list"].as_array().unwrap().len(), 1);
+    set(&world, "b", "open");
+}
+
+#[test]
+fn a_cluster_begins_on_three_disks_and_starts_again_on_any_two() {
+    let world = World::new();
+    let [second, third] = ["second", "third"].map(|name| world.another_disk(name));
+    let address = format!("--address={}", world.address("a"));
+    let mut create = vec!["cluster", "create", "alpha", "--name=a", &address];
+    for disk in [&world.disk, &second.disk] {
+        create.extend(["--disk", disk]);
+    }
+    world.run("a", &create).refused(107, "1, 3 or 5");
+    let twice = [&create[..], &["--disk", &second.disk]].concat();
+    world.run("a", &twice).refused(107, "the same disk");
+    let (third_name, third_address) = (third.disk.clone(), third.address().to_owned());
+    create.extend(["--disk", &third_name]);
+    assert_eq!(world.run("a", &create).done()["changed"], true);
+    assert_eq!(world.run("a", &create).done()["changed"], false);
+    world.join("b", "b", &world.invite("a", &[])).done();
+    world.run("a", &["cluster", "check"]).document["findings"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|one| one["text"].as_str().unwrap().contains("fail together"))
+        .expect("all three are on one host");
+
+    // The third disk misses a change, and is one of the two that are left afterwards.
+    drop(third);
+    set(&world, "b", "open");
+    world.kill_host("a");
+    world.kill_host("b");
+    drop(second);
+    let _third = Target::serve(&world.file("third"), &third_address);
+    std::fs::remove_file(world.file("b").join("state/database")).unwrap();
+    world.run("b", &["cluster", "start"]).done();
+    until_owner(&world, "b");
+    assert_eq!(shop(&world, "b"), "open");
+}
