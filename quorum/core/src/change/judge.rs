@@ -111,6 +111,7 @@ impl<'a> Judge<'a> {
             Verb::SetConfig { entries } => self.set_config(entries),
             Verb::DeleteConfig { key } => self.delete_config(key),
             Verb::ImportConfig { entries } => self.import(entries),
+            Verb::Configure { revisions, .. } => self.configure(revisions),
         }
     }
 

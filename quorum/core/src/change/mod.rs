@@ -11,6 +11,7 @@
 //! * no change names another node for a group. It says what is wanted, releases the group, and leaves the rest to the planner.
 
 mod config;
+mod configure;
 mod disk;
 mod disk_set;
 mod groups;
@@ -22,6 +23,7 @@ mod renaming;
 mod resources;
 mod verb;
 
+pub use configure::{Revision, configured, digest, is_configuration};
 pub use resources::COMMAND_PARAMETERS;
 pub use verb::{NewResource, Setting, Verb};
 
@@ -131,6 +133,10 @@ impl Change {
         {
             return needed_for(views, group);
         }
+        if let Verb::Configure { revisions, .. } = &self.verb {
+            let groups = revisions.iter().filter_map(Revision::group);
+            return groups.flat_map(|group| needed_for(views, group)).collect();
+        }
         let Verb::ResumeNode {
             node,
             failback: true,
@@ -177,7 +183,10 @@ impl Change {
             return Ok(effects);
         }
         let after = newest.with(&effects);
-        let scope = Scope::of(&effects, newest.views(), after.views());
+        let mut scope = Scope::of(&effects, newest.views(), after.views());
+        if let Verb::Configure { awaited, .. } = &self.verb {
+            scope.awaited.extend(awaited.iter().cloned());
+        }
         // What was wrong before is no reason to refuse: it may be what this change mends, one step at a time.
         let known = problems(newest.views(), &scope);
         let new = problems(after.views(), &scope);
@@ -192,6 +201,12 @@ impl Change {
         | Verb::CreateGroup { group, .. } = &self.verb
         {
             Judge::keeps_off_the_set(group, &after)?;
+        }
+        if let Verb::Configure { revisions, .. } = &self.verb {
+            for group in revisions.iter().filter_map(Revision::group) {
+                judge.follows_disk(group, &after)?;
+                Judge::keeps_off_the_set(group, &after)?;
+            }
         }
         Ok(effects)
     }

@@ -21,6 +21,8 @@ pub(super) struct Problem {
 pub(super) struct Scope {
     groups: BTreeSet<String>,
     addresses: BTreeSet<IpAddr>,
+    /// Nodes that may be named although they have yet to join.
+    pub(super) awaited: BTreeSet<String>,
 }
 
 impl Scope {
@@ -74,7 +76,7 @@ impl Scope {
 
 /// What is wrong there, in an order.
 pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
-    let mut found = Found::default();
+    let mut found = Found(BTreeSet::new(), &scope.awaited);
     for broken in &views.broken {
         found.tell(code::USAGE, broken.to_string());
     }
@@ -136,10 +138,10 @@ fn started_before<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, &'a 
     found
 }
 
-#[derive(Default)]
-struct Found(BTreeSet<Problem>);
+/// The problems so far, and the nodes that are awaited.
+struct Found<'a>(BTreeSet<Problem>, &'a BTreeSet<String>);
 
-impl Found {
+impl Found<'_> {
     fn tell(&mut self, code: u8, text: String) {
         self.0.insert(Problem { code, text });
     }
@@ -230,7 +232,9 @@ impl Found {
     }
 
     fn nodes(&mut self, views: &Views, whose: &str, field: &str, nodes: &[String]) {
-        for node in nodes.iter().filter(|node| !views.nodes.contains_key(*node)) {
+        let awaited = self.1;
+        let is_known = |node: &String| views.nodes.contains_key(node) || awaited.contains(node);
+        for node in nodes.iter().filter(|node| !is_known(node)) {
             let text = format!("{whose} names {node} in \"{field}\", and there is no such node");
             self.tell(code::NO_SUCH, text);
         }

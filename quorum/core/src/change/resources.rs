@@ -99,6 +99,12 @@ impl Judge<'_> {
         if effects.is_empty() {
             return effects;
         }
+        effects.extend(self.forget_failures(group));
+        effects
+    }
+
+    /// What a change of its resources does to the failures of a group.
+    pub(super) fn forget_failures(&self, group: &Group) -> Vec<Effect> {
         let mut edit = self.edit();
         if group.failed.is_some() {
             edit.set(of(group, "mended"), true);
@@ -107,8 +113,7 @@ impl Judge<'_> {
                 edit.delete(of(group, forgotten));
             }
         }
-        effects.extend(edit.into_effects());
-        effects
+        edit.into_effects()
     }
 
     /// A group that runs goes where the owner of the quorum disk is once a part of it is on that disk. It has to be able to: else it would

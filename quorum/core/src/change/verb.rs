@@ -1,5 +1,6 @@
 //! Everything that can be asked for.
 
+use super::Revision;
 use crate::database::Value;
 use crate::ids::Position;
 use crate::views::DiskPlace;
@@ -403,6 +404,16 @@ pub enum Verb {
         /// The keys, each with its value.
         #[n(0)]
         entries: Vec<(String, Value)>,
+    },
+    /// These objects get a new configuration, unless theirs has changed since the plan was made.
+    #[n(73)]
+    Configure {
+        /// What changes, object by object.
+        #[n(0)]
+        revisions: Vec<Revision>,
+        /// Nodes that have yet to join. Groups and types may name them already.
+        #[n(1)]
+        awaited: Vec<String>,
     },
 }
 

@@ -2,7 +2,7 @@
 
 use super::board::Board;
 use super::supposed::{disk_fails, network_fails, node_fails};
-use super::{Clock, Guards, Order, Seen, plan, state_of};
+use super::{Clock, Guards, Order, Seen, disk_goes_to, plan, state_of};
 use crate::database::{Database, Effect};
 use crate::views::Group;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,7 +70,16 @@ pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -
             let views = database.views();
             network_fails(views, &mut seen, &mut next, network, node.as_deref());
         }
-        WhatIf::Change(effects) => database = database.with(effects),
+        WhatIf::Change(effects) => {
+            database = database.with(effects);
+            next.place += 1;
+            let views = database.views();
+            for node in views.nodes.values().filter(|node| node.evicted) {
+                node_fails(views, &mut seen, &mut next, &node.name);
+            }
+            // The change itself may release groups, and the planner waits for them to stop.
+            obey(&database, &mut seen);
+        }
         WhatIf::DiskFails => {}
     }
     let mut orders = Vec::new();
@@ -78,7 +87,12 @@ pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -
         next.place += 1;
         let round = plan(&database, &seen, next, clock);
         if round.is_empty() {
-            break;
+            let is_change = matches!(what, WhatIf::Change(_));
+            let heir = is_change.then(|| disk_goes_to(&database, &seen, next));
+            let Some(heir) = heir.flatten() else { break };
+            seen.owner = heir;
+            next.epoch = next.epoch.next();
+            continue;
         }
         let effects: Vec<Effect> = round
             .iter()

@@ -1,0 +1,203 @@
+//! One step of `qctl config apply`: several objects get a new configuration in one transaction.
+//!
+//! Each revision carries a digest of the configuration that it was planned from. The state of an object is no part of that digest, so
+//! a failover between the plan and its step refuses nothing, and another operator's change does.
+
+use super::code;
+use super::judge::{Judge, Judged, new_name, refuse};
+use crate::database::{Database, Effect, Key, Value};
+use crate::views::{By, form_of};
+use crate::wire;
+use minicbor::{Decode, Encode};
+
+/// What changes in the configuration of one object.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub struct Revision {
+    /// The key of the object, such as `groups/web`. Each key of an application is an object of its own.
+    #[n(0)]
+    pub object: String,
+    /// The [`digest`] of the object when the plan was made.
+    #[n(1)]
+    pub seen: u32,
+    /// Whole keys with their new values. No value removes a setting, a resource or the object itself.
+    #[n(2)]
+    pub changes: Vec<(String, Option<Value>)>,
+}
+
+impl Revision {
+    /// The name of its object, if that is a group.
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        self.object.strip_prefix("groups/")
+    }
+
+    /// Its changes as effects, unchecked: to look at the result, never to write it.
+    pub fn effects(&self) -> impl Iterator<Item = Effect> {
+        self.changes.iter().filter_map(|(key, value)| {
+            let key = key.parse().ok()?;
+            Some(match value {
+                Some(value) => Effect::Set(key, value.clone()),
+                None => Effect::Delete(key),
+            })
+        })
+    }
+
+    fn removes_object(&self) -> bool {
+        matches!(&self.changes[..], [(key, None)] if *key == self.object)
+    }
+}
+
+/// Is this key configuration, as opposed to state?
+#[must_use]
+pub fn is_configuration(key: &str) -> bool {
+    Key::is_an_applications(key) || form_of(key).is_some_and(|field| field.by != By::Cluster)
+}
+
+/// The configuration of one object, by whole keys.
+#[must_use]
+pub fn configured<'a>(database: &'a Database, object: &'a str) -> Vec<(&'a Key, &'a Value)> {
+    if Key::is_an_applications(object) {
+        return database.get_key_value(object).into_iter().collect();
+    }
+    let below = database.below(object);
+    below
+        .filter(|(key, _)| is_configuration(key.as_str()))
+        .collect()
+}
+
+/// A checksum of the configuration of one object.
+#[must_use]
+pub fn digest(database: &Database, object: &str) -> u32 {
+    crc32fast::hash(&wire::to_bytes(&configured(database, object)))
+}
+
+impl Judge<'_> {
+    pub(super) fn configure(&self, revisions: &[Revision]) -> Judged {
+        let mut effects = Vec::new();
+        // The removal of a group edits the lists of others, so each revision is judged after those before it.
+        let mut database = self.database.picture();
+        for revision in revisions {
+            let more = Judge::new(&database, self.seen, self.position).revise(revision)?;
+            if more.is_empty() {
+                continue;
+            }
+            if digest(self.database, &revision.object) != revision.seen {
+                let object = &revision.object;
+                let text = format!(
+                    "{object} has changed since the plan was made. Run qctl config apply again for a new plan"
+                );
+                return Err(refuse(code::REFUSED, text));
+            }
+            database = database.with(&more);
+            effects.extend(more);
+        }
+        Ok(effects)
+    }
+
+    fn revise(&self, revision: &Revision) -> Judged {
+        let object = parse(&revision.object)?;
+        let names: Vec<&str> = object.names().collect();
+        match names[..] {
+            ["apps", ..] => self.revise_application(object.clone(), revision),
+            ["groups", group] if revision.removes_object() => self.delete_group(group, true),
+            ["groups", group] => self.revise_group(group, revision),
+            ["networks" | "types" | "alerts", _] if revision.removes_object() => {
+                let mut edit = self.edit();
+                edit.delete(object.clone());
+                Ok(edit.into_effects())
+            }
+            ["nodes", node] => {
+                self.node(node)?;
+                self.write(revision, |_| true)
+            }
+            ["networks" | "types" | "alerts", _] => self.write(revision, |_| true),
+            _ => Err(not_configuration(object.as_str())),
+        }
+    }
+
+    /// Unlike `config delete`, this keeps the keys below a removed key.
+    fn revise_application(&self, key: Key, revision: &Revision) -> Judged {
+        let mut edit = self.edit();
+        match &revision.changes[..] {
+            [(changed, Some(value))] if changed == key.as_str() => edit.set(key, value.clone()),
+            [(changed, None)] if changed == key.as_str() => {
+                if self.database.get(changed).is_some() {
+                    edit.delete(key);
+                    for (below, value) in self.database.below(changed) {
+                        edit.set(below.clone(), value.clone());
+                    }
+                }
+            }
+            _ => return Err(not_configuration(key.as_str())),
+        }
+        Ok(edit.into_effects())
+    }
+
+    fn revise_group(&self, name: &str, revision: &Revision) -> Judged {
+        new_name("group", name)?;
+        if self.database.below(&revision.object).next().is_none() {
+            return self.write(revision, |_| true);
+        }
+        let group = self.group(name)?;
+        let wanted = format!("groups/{name}/wanted");
+        let resources = format!("groups/{name}/resources/");
+        let mut effects = self.write(revision, |key| key.starts_with(&resources))?;
+        if !effects.is_empty() || group.deleting {
+            self.free_group(name)?;
+        }
+        if !effects.is_empty() {
+            effects.extend(self.forget_failures(group));
+        }
+        effects.extend(self.write(revision, |key| {
+            key != wanted && !key.starts_with(&resources)
+        })?);
+        let wish = revision.changes.iter().find(|(key, _)| *key == wanted);
+        match wish.and_then(|(_, value)| value.as_ref()?.flag()) {
+            Some(true) if !group.wanted => effects.extend(self.start(name)?),
+            Some(false) if group.wanted => effects.extend(self.stop(name)?),
+            Some(_) | None => {}
+        }
+        Ok(effects)
+    }
+
+    /// Writes the chosen changes, each checked against its field.
+    fn write(&self, revision: &Revision, is_chosen: impl Fn(&str) -> bool) -> Judged {
+        let mut edit = self.edit();
+        for (text, value) in revision.changes.iter().filter(|(key, _)| is_chosen(key)) {
+            let key = parse(text)?;
+            let rest = key.below(&revision.object);
+            let rest = rest.ok_or_else(|| not_configuration(text))?;
+            let is_resource = revision.group().is_some()
+                && matches!(rest.split('/').collect::<Vec<_>>()[..], ["resources", _]);
+            let field = form_of(text).filter(|field| field.by != By::Cluster);
+            match (value, field) {
+                (None, None) if is_resource => edit.delete(key),
+                (_, None) => return Err(not_configuration(text)),
+                (None, Some(field)) => {
+                    if let Some(resource) = text.strip_suffix("/follows")
+                        && field.name == "follows"
+                    {
+                        edit.delete(parse(&format!("{resource}/files"))?);
+                    }
+                    edit.delete(key);
+                }
+                (Some(value), Some(field)) => {
+                    let checked = field.form.check(value);
+                    checked.map_err(|why| refuse(code::USAGE, format!("{key} {why}")))?;
+                    edit.set(key, value.clone());
+                }
+            }
+        }
+        Ok(edit.into_effects())
+    }
+}
+
+fn parse(key: &str) -> Judged<Key> {
+    key.parse()
+        .map_err(|why| refuse(code::USAGE, format!("{key:?} is no key: {why}")))
+}
+
+fn not_configuration(key: &str) -> crate::database::Refusal {
+    let text = format!("{key} is not part of the configuration that this version knows");
+    refuse(code::USAGE, text)
+}
