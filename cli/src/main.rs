@@ -22,6 +22,7 @@
 //! | [`exit`] | the exit codes, and how an answer of a disk becomes one with a message and a next step |
 //! | [`output`] | text or JSON: results on stdout, messages on stderr |
 //! | [`program`] | a command to run, looked for before anything is changed |
+//! | [`text_file`] | a text file as editors save it |
 //! | [`audit`] | one event for every change |
 //! | [`schema`], [`manual`] | what `qctl` says about itself |
 
@@ -49,6 +50,7 @@ mod report;
 mod schema;
 mod sim;
 mod target;
+mod text_file;
 mod words;
 
 use clap::{Parser, Subcommand};
@@ -113,7 +115,7 @@ enum Command {
     Node(cluster::node::Args),
     /// Where nodes hear each other, and where clients find groups
     Network(cluster::network::Args),
-    /// The cluster's database, key by key
+    /// The cluster's configuration as a file, and its database key by key
     Config(cluster::config::Args),
     /// What has happened in the cluster
     Events(cluster::events::Args),

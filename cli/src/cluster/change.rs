@@ -28,10 +28,13 @@ pub(super) struct Change {
     wait: Option<Duration>,
     /// Only if the database is still at this position, as `qctl status --json` prints it
     #[arg(long = "if", value_name = "POSITION")]
-    only_at: Option<String>,
+    pub(super) only_at: Option<String>,
     /// Why, for the log
     #[arg(long, value_name = "TEXT")]
-    reason: Option<String>,
+    pub(super) reason: Option<String>,
+    /// Print what it would change, and which groups would stop and start; change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     pub(super) host: Host,
 }
@@ -50,9 +53,22 @@ impl Change {
         context: &mut Context,
         request: &R,
     ) -> Result<Exit, Failure> {
+        if self.dry_run {
+            return super::dry_run::print(context, self, request);
+        }
         let changed = self.ask(context, request)?;
         context.output.report(&Outcome(changed))?;
         Ok(Exit::Done)
+    }
+
+    /// Is only its plan asked for? A command that does more than [`Self::make`] has to check this first.
+    pub(super) const fn is_dry_run(&self) -> bool {
+        self.dry_run
+    }
+
+    /// The longest time that it may take.
+    pub(super) fn within(&self) -> Duration {
+        self.wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT)
     }
 
     /// Does somebody wait for it?
@@ -66,7 +82,11 @@ impl Change {
         context: &mut Context,
         request: &R,
     ) -> Result<Changed, Failure> {
-        let within = self.wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT);
+        if self.dry_run {
+            let next = "the same command without --dry-run";
+            return Err(Failure::usage("this command has no dry run", next));
+        }
+        let within = self.within();
         let waiter = std::process::id().to_string();
         let terms = Terms {
             only_at: self.only_at.clone(),

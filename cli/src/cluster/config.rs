@@ -2,7 +2,7 @@
 
 use super::change::Change;
 use super::host::Host;
-use super::watch;
+use super::{apply, watch};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Report;
@@ -18,6 +18,8 @@ use std::io::{self, Write};
 Applications may keep keys of their own under apps/.
 
 Examples:
+  qctl config export > alpha.toml
+  qctl config apply alpha.toml
   qctl config set apps/shop/limit=100
   qctl config list groups/web
   qctl config watch apps/shop")]
@@ -38,6 +40,10 @@ enum Verb {
     List(Below),
     /// What stands at a key and below it, and then each change
     Watch(watch::Args),
+    /// Print the whole configuration as a file, without state and secrets
+    Export(apply::Export),
+    /// Show what a file would change, and change it with --yes
+    Apply(apply::Args),
 }
 
 #[derive(clap::Args, Debug)]
@@ -114,6 +120,8 @@ impl Args {
                 Ok(Exit::Done)
             }
             Verb::Watch(args) => args.run(context),
+            Verb::Export(args) => args.run(context),
+            Verb::Apply(args) => args.run(context),
             Verb::Set(Set { entries, change }) => {
                 let entries = entries.into_iter().collect();
                 change.make(context, &SetConfig { entries })

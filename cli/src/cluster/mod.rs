@@ -13,6 +13,7 @@
 //! | [`address`] | where the cluster itself is reached |
 //! | [`check`] | what needs attention before a node fails |
 //! | [`change`] | what every change may say, and how its outcome is told |
+//! | [`apply`], [`dry_run`] | the configuration as a file, and the plan of a change |
 //! | [`group`], [`resource`], [`node`], [`network`], [`config`] | the nouns that are changed |
 //! | [`parts`], [`slips`] | what a new group is made of, and what was meant by a command that starts nowhere |
 //! | [`times`] | spans and hours as people type them |
@@ -25,6 +26,7 @@
 
 mod address;
 mod advice;
+mod apply;
 mod change;
 mod check;
 pub(crate) mod config;
@@ -32,6 +34,7 @@ pub(crate) mod console;
 mod create;
 mod disk;
 mod disk_set;
+mod dry_run;
 pub(crate) mod events;
 mod figures;
 pub(crate) mod group;

@@ -145,7 +145,9 @@ impl Args {
                 let (node, failback) = (named(args.node, &args.change.host)?, args.failback);
                 args.change.make(context, &ResumeNode { node, failback })
             }
-            Verb::Leave(args) if args.shutdown => shutdown::shut_down(&args.change, context),
+            Verb::Leave(args) if args.shutdown && !args.change.is_dry_run() => {
+                shutdown::shut_down(&args.change, context)
+            }
             Verb::Leave(args) => {
                 let node = named(args.node, &args.change.host)?;
                 args.change.make(context, &LeaveNode { node })

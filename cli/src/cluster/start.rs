@@ -134,6 +134,14 @@ impl Args {
             change,
         } = self;
         let host = &change.host;
+        if change.is_dry_run() {
+            if !addresses.is_empty() || *alone || *from_disk {
+                let message =
+                    "--address, --alone and --from-disk change this machine, and have no dry run";
+                return Err(Failure::usage(message, "qctl cluster start --dry-run"));
+            }
+            return change.make(context, &StartCluster {});
+        }
         if !addresses.is_empty() {
             self.go_there()?;
         }

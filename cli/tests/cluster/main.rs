@@ -9,6 +9,8 @@ mod another_disk;
 mod bad_input;
 mod changing;
 mod checking;
+mod config_file;
+mod configuring;
 mod console;
 mod disk_sets;
 mod failing;

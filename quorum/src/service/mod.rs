@@ -9,6 +9,7 @@
 //! | [`requests`] | all that can be asked of a node's service |
 //! | [`admin`] | HTTP and JSON on a Unix socket, and its client |
 //! | [`console`] | the page for a browser, and the loopback server of `qctl console` |
+//! | [`configuration`] | the configuration as a file, and the plan of a change |
 //! | [`store`] | this node's own copy of the database |
 //! | [`events`] | the journal of what has happened |
 //!
@@ -16,6 +17,7 @@
 
 pub mod admin;
 pub mod comms;
+pub mod configuration;
 pub mod console;
 pub mod disk;
 pub mod events;

@@ -14,6 +14,7 @@
 
 mod address;
 mod client;
+mod dry_run;
 mod reply;
 mod server;
 mod typed;

@@ -12,6 +12,8 @@
 //!
 //! A node that does not answer holds nothing up: its groups go elsewhere until it has what they need.
 
+mod steps;
+
 use super::changes::change;
 use super::inquiries::Inquiries;
 use super::prospects::{self, Prospect, ProspectSeen};
@@ -58,6 +60,9 @@ impl Service {
         reason = "no other change names a group before its resources"
     )]
     pub(super) fn wanted_by(&self, verb: &Verb) -> Result<Option<Wanted>, Problem> {
+        if let Verb::Configure { revisions, .. } = verb {
+            return self.wanted_by_step(revisions);
+        }
         let views = self.node.views();
         let mut prospects = Prospect::of(verb, views);
         if let Some(problem) = prospects.iter().find_map(Prospect::hands_on) {
@@ -193,6 +198,13 @@ impl Service {
                     Some(prospects) => told.push((node, prospects)),
                     None => all_have_told = false,
                 }
+            }
+            if let Verb::Configure { revisions, .. } = &verb {
+                match self.refusal_of_step(revisions, &units, &told, all_have_told) {
+                    Some(problem) => ask.reply.fail(problem),
+                    None => self.make(ask, verb, goal, leaves_boot(&units)),
+                }
+                continue;
             }
             let refusal = lacks(&units).or_else(|| prospects::handed_on(&told));
             let refusal = refusal.or_else(|| {

@@ -2,13 +2,14 @@
 
 use super::clock;
 use crate::service::admin::{Ask, Problem};
+use crate::service::configuration::verb_of;
 use crate::service::requests::{
-    AddNetwork, AddResource, ClearNode, ClearResource, CreateGroup, DeleteConfig, DeleteGroup,
-    EvictNode, FollowFiles, HoldCluster, HoldGroup, LeaveNode, MoveGroup, NewDisk, NewResource,
-    PauseNode, ReleaseGroup, RemoveNetwork, RemoveResource, Request, RestartGroup, ResumeNode,
-    SetConfig, SetGroup, SetNetwork, SetNode, SetResource, Settings, StartCluster, StartGroup,
-    StartResource, StopCluster, StopGroup, StopResource, UnfollowFiles, UnholdCluster, UnholdGroup,
-    WantDisk, WantDisks,
+    AddNetwork, AddResource, ApplyStep, CheckStep, ClearNode, ClearResource, CreateGroup,
+    DeleteConfig, DeleteGroup, EvictNode, FollowFiles, HoldCluster, HoldGroup, LeaveNode,
+    MoveGroup, NewDisk, NewResource, PauseNode, ReleaseGroup, RemoveNetwork, RemoveResource,
+    Request, RestartGroup, ResumeNode, SetConfig, SetGroup, SetNetwork, SetNode, SetResource,
+    Settings, StartCluster, StartGroup, StartResource, StopCluster, StopGroup, StopResource,
+    UnfollowFiles, UnholdCluster, UnholdGroup, WantDisk, WantDisks,
 };
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
@@ -66,6 +67,8 @@ fn settled<R: Request>(ask: &Ask, verb: impl FnOnce(R) -> (String, Verb)) -> Opt
 
 const OF_CONFIG: &[Read] = &[
     |ask| read(ask, |SetConfig { entries }| set_config(entries)),
+    |ask| known(ask, |step: ApplyStep| verb_of(step)),
+    |ask| known(ask, |CheckStep(step)| verb_of(step)),
     |ask| {
         read(ask, |DeleteConfig { key }| {
             by_command(&key).map_or(Ok((Verb::DeleteConfig { key }, None)), Err)

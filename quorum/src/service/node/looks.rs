@@ -4,8 +4,8 @@ use super::people::only_root;
 use super::{Service, clock, networks, secrets, view};
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{
-    GetCheck, GetConfig, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus, GetWaiting,
-    PlanDiskFails, PlanNetworkFails, PlanNodeFails, SeeDisk, Waits, WatchConfig,
+    ExportConfig, GetCheck, GetConfig, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus,
+    GetWaiting, PlanDiskFails, PlanNetworkFails, PlanNodeFails, SeeDisk, Waits, WatchConfig,
 };
 use quorum_core::change::code;
 use quorum_core::ids::Position;
@@ -24,6 +24,8 @@ impl Service {
             self.show_pulse(ask);
         } else if ask.is::<GetConfig>() {
             ask.with(|ask, GetConfig { below }| self.show_config(ask, below));
+        } else if ask.is::<ExportConfig>() {
+            self.export_config(ask);
         } else if ask.is::<WatchConfig>() {
             ask.with(|ask, watch| self.watch_config(ask, watch));
         } else if ask.is::<GetEvents>() {

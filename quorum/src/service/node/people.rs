@@ -5,11 +5,13 @@ mod goals;
 use super::changes::{Goal, change};
 use super::documents::Changed;
 use super::joining::Early;
-use super::{Service, late};
+use super::{Service, dry_run, late};
 use crate::host::now;
 use crate::service::admin::{Ask, Envelope, Outcome, Problem, Reply, Verb as Method};
 use crate::service::comms::Guest;
-use crate::service::requests::{ForgetCluster, GoAlone, Invite, Reseat, ReturnToCluster, Terms};
+use crate::service::requests::{
+    ForgetCluster, GoAlone, Invite, PlanConfig, Reseat, ReturnToCluster, Terms,
+};
 use quorum_core::Instant;
 use quorum_core::change::{Change, Verb, code};
 use quorum_core::ids::{Position, RequestId};
@@ -161,6 +163,8 @@ impl Service {
         match ask.verb {
             Method::Get => self.look(ask),
             Method::Post if !ask.who.is_operator() => ask.reply.fail(only_root()),
+            Method::Post if dry_run::is_asked(&ask) => self.change(dry_run::unwrapped(ask)),
+            Method::Post if ask.is::<PlanConfig>() => self.plan_config(ask),
             Method::Post if ask.is::<Invite>() && !self.node.has_left() => {
                 ask.with(|ask, invite| self.invite(ask, invite));
             }
@@ -210,6 +214,9 @@ impl Service {
                 return ask.reply.fail(Problem::new(code::USAGE, what, next));
             }
         };
+        if dry_run::only_looks(&ask) {
+            return self.dry_run(ask, Change { verb, only_at }, remarks);
+        }
         let patient = !terms.at_once;
         let reason = terms.reason;
         let command = late::command(&ask.who.name, &ask.path);

@@ -122,6 +122,26 @@ impl Prospect {
         })
     }
 
+    /// The resources of a group that are new, or have another type or other parameters than before.
+    pub(super) fn between(before: Option<&Group>, after: &Group) -> Vec<Self> {
+        let all = kinds_in(after);
+        let resources = after.resources.values().filter(|one| one.kind != UNIT);
+        let prospects = resources.filter_map(|one| {
+            let known = before.and_then(|group| group.resources.get(&one.name));
+            let known = known.filter(|known| known.kind == one.kind);
+            let before = known.map(|known| &known.parameters);
+            (before != Some(&one.parameters)).then(|| Self {
+                group: after.name.clone(),
+                name: one.name.clone(),
+                kind: one.kind.clone(),
+                parameters: one.parameters.clone(),
+                before: before.cloned(),
+                is_brought: is_brought(&one.name, &all),
+            })
+        });
+        prospects.collect()
+    }
+
     /// Parameters can be set by their keys as well.
     fn configured(views: &Views, entries: &[(String, Value)]) -> Vec<Self> {
         let mut changed: BTreeMap<(&str, &str), Vec<(&str, &str)>> = BTreeMap::new();

@@ -11,7 +11,9 @@ const HIDDEN: &str = "(only root sees this)";
 /// A parameter with one of these in its name has a secret, in the agents that there are.
 const WORDS: [&str; 4] = ["pass", "secret", "token", "credential"];
 
-fn is_secret(parameter: &str) -> bool {
+/// Does a parameter with this name hold a secret?
+#[must_use]
+pub fn is_secret(parameter: &str) -> bool {
     let name = parameter.to_ascii_lowercase();
     WORDS.iter().any(|word| name.contains(word))
 }

@@ -13,6 +13,7 @@ mod groups;
 mod looks;
 mod networks;
 mod nodes;
+mod plans;
 mod resources;
 
 pub use cluster::{
@@ -31,6 +32,10 @@ pub use looks::{
 };
 pub use networks::{AddNetwork, RemoveNetwork, SetNetwork};
 pub use nodes::{ClearNode, EvictNode, LeaveNode, PauseNode, ResumeNode, SetNode};
+pub use plans::{
+    Act, Action, ApplyStep, ChangePlan, CheckStep, Checked, ConfigFile, ConfigPlan, DRY_RUN,
+    Difference, ExportConfig, Op, PlanConfig, PlannedValue, Revised,
+};
 pub use resources::{
     AddResource, ClearResource, FollowFiles, NewResource, RemoveResource, SetResource,
     StartResource, StopResource, UnfollowFiles,
@@ -108,6 +113,10 @@ requests! {
     Stream "/config/watch"                        WatchConfig      => Seen;
     Post   "/config"                              SetConfig        => Changed;
     Post   "/config/delete"                       DeleteConfig     => Changed;
+    Get    "/config/export"                       ExportConfig     => ConfigFile;
+    Post   "/config/plan"                         PlanConfig       => ConfigPlan;
+    Post   "/config/check"                        CheckStep        => Checked;
+    Post   "/config/apply"                        ApplyStep        => Changed;
 
     Post   "/groups/{group}"                      CreateGroup      => Changed;
     Post   "/groups/{group}/start"                StartGroup       => Changed;

@@ -1,0 +1,146 @@
+//! `--dry-run`, and the plan that it shares with `qctl config apply`.
+
+use super::change::Change;
+use crate::Context;
+use crate::exit::{Exit, Failure};
+use crate::output::{BAD, GOOD, Report, STRONG, WARN};
+use quorum::service::node::Changed;
+use quorum::service::requests::{ChangePlan, Difference, Op, Request, Terms};
+use serde_json::{Value, json};
+use std::io::{self, BufWriter, Write};
+
+/// Prints what this change would do.
+pub(super) fn print<R: Request<Answer = Changed>>(
+    context: &mut Context,
+    change: &Change,
+    request: &R,
+) -> Result<Exit, Failure> {
+    let terms = Terms {
+        only_at: change.only_at.clone(),
+        ..Terms::default()
+    };
+    let host = &change.host;
+    let plan = host.client().dry_run(request, &terms, change.within());
+    let plan = plan.map_err(|why| host.failure(why))?;
+    context.output.report(&Planned {
+        plan,
+        ending: Ending::DryRun,
+        of_file: None,
+    })?;
+    Ok(Exit::Done)
+}
+
+/// A plan, and what has become of it.
+#[derive(Clone)]
+pub(super) struct Planned {
+    pub(super) plan: ChangePlan,
+    pub(super) ending: Ending,
+    pub(super) of_file: Option<OfFile>,
+}
+
+/// What has become of a plan.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// Only the plan was asked for.
+    DryRun,
+    /// It was not carried out, or not all of it; an error follows.
+    Open,
+    /// It is in the log.
+    Applied,
+}
+
+/// What only the plan of a file has.
+#[derive(Clone)]
+pub(super) struct OfFile {
+    pub(super) token: String,
+    /// Nodes that have yet to join.
+    pub(super) invite: Vec<String>,
+    /// The keys of secrets that have yet to be set.
+    pub(super) secrets: Vec<String>,
+}
+
+impl Report for Planned {
+    fn schema(&self) -> &'static str {
+        "cluster-dry-run"
+    }
+
+    fn json(&self) -> Value {
+        let mut document = json!(self.plan);
+        document["applied"] = json!(self.ending == Ending::Applied);
+        if let Some(file) = &self.of_file {
+            document["token"] = json!(file.token);
+            document["invite"] = json!(file.invite);
+            document["secrets"] = json!(file.secrets);
+        }
+        document
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        // A plan can have thousands of lines.
+        let page = &mut BufWriter::new(page);
+        let plan = &self.plan;
+        for change in &plan.changes {
+            difference(page, change)?;
+        }
+        if !plan.changes.is_empty() {
+            writeln!(page)?;
+        }
+        for action in &plan.actions {
+            writeln!(page, "{STRONG}{}{STRONG:#}", action.text)?;
+        }
+        if plan.changed && plan.actions.is_empty() {
+            writeln!(page, "nothing stops or starts")?;
+        }
+        for remark in &plan.remarks {
+            writeln!(page, "{WARN}note:{WARN:#} {}", printable(remark))?;
+        }
+        if let Some(file) = &self.of_file {
+            for node in &file.invite {
+                let next = format!("qctl cluster invite | ssh {node} qctl cluster join");
+                writeln!(page, "{WARN}node to invite:{WARN:#} {next} --name {node}")?;
+            }
+            for key in &file.secrets {
+                writeln!(
+                    page,
+                    "{WARN}secret to set:{WARN:#} qctl config set {key}=VALUE"
+                )?;
+            }
+        }
+        match (self.ending, &self.of_file) {
+            _ if !plan.changed => writeln!(page, "{GOOD}unchanged{GOOD:#}")?,
+            (Ending::DryRun, None) => writeln!(page, "dry run: nothing was changed")?,
+            (Ending::DryRun, Some(OfFile { token, .. })) => writeln!(
+                page,
+                "dry run: nothing was changed. To apply exactly this: --yes --if {token}"
+            )?,
+            (Ending::Applied, _) => writeln!(page, "{GOOD}applied{GOOD:#}")?,
+            (Ending::Open, _) => {}
+        }
+        page.flush()
+    }
+}
+
+fn difference(page: &mut dyn Write, change: &Difference) -> io::Result<()> {
+    let key = &change.key;
+    let shown = |value: &Option<String>| value.as_deref().map(printable).unwrap_or_default();
+    let (from, to) = (shown(&change.from), shown(&change.to));
+    match change.op {
+        Op::Add => writeln!(page, "{GOOD}+{GOOD:#} {key} = {to}"),
+        Op::Change => writeln!(page, "{WARN}~{WARN:#} {key} = {to}   (was {from})"),
+        Op::Remove if change.from.is_some() => writeln!(page, "{BAD}-{BAD:#} {key}   (was {from})"),
+        Op::Remove => writeln!(page, "{BAD}-{BAD:#} {key}"),
+    }
+}
+
+/// A value on one line, which cannot pass for another line of the plan.
+fn printable(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() {
+            line.extend(c.escape_default());
+        } else {
+            line.push(c);
+        }
+    }
+    line
+}

@@ -1,0 +1,524 @@
+//! The configuration file and its plans, on databases in memory.
+
+use quorum::service::configuration::{Configuration, Outlook, SECTIONS, keys_of, verb_of};
+use quorum::service::requests::ConfigPlan;
+use quorum_core::change::Change;
+use quorum_core::database::{Database, Effect, Value};
+use quorum_core::placement::{Clock, NodeSeen, Seen};
+use quorum_core::views::{Field, Form};
+use std::fmt::Write;
+use std::path::Path;
+
+const FILE: &str = r#"cluster = "alpha"
+prune = true # `qctl config apply` removes what this file does not list
+
+[nodes.a]
+addresses = ["10.0.0.1:3343"]
+
+[networks.lan]
+prefix = "10.0.0.0/24"
+
+[alerts.mail]
+program = "/usr/local/bin/mail"
+events = []
+
+[groups.db]
+wanted = false
+
+[groups.web]
+prefer = ["a"]
+failback = "22:00-05:00"
+
+[groups.web.resources.ip]
+kind = "address"
+parameters.address = "10.0.0.50/24"
+
+[groups.web.resources."main.1"]
+kind = "command"
+needs = ["ip"]
+stop_s = 300
+parameters.command = 'sh -c "sleep 1000"'
+
+[apps]
+shop = "a \"quoted\" 'text'\n\u001B\\ ü"
+"shop/limit" = "100"
+"#;
+
+fn with(database: &Database, values: &[(&str, Value)]) -> Database {
+    let set = |(key, value): &(&str, Value)| Effect::Set(key.parse().unwrap(), value.clone());
+    database.with(&values.iter().map(set).collect::<Vec<_>>())
+}
+
+/// A cluster with the node `a` and nothing else.
+pub(crate) fn empty() -> Database {
+    let values = [
+        ("cluster/name", "alpha".into()),
+        ("nodes/a/number", 1.into()),
+        ("nodes/a/addresses", vec!["10.0.0.1:3343".to_owned()].into()),
+    ];
+    with(&Database::new(), &values)
+}
+
+fn seen() -> Seen {
+    let member = NodeSeen {
+        member: true,
+        ..NodeSeen::default()
+    };
+    Seen {
+        owner: "a".into(),
+        nodes: [("a".into(), member)].into(),
+        ..Seen::default()
+    }
+}
+
+fn plan(database: &Database, text: &str) -> Result<ConfigPlan, String> {
+    let outlook = Outlook::new(database, seen(), Clock::default());
+    let plan = Configuration::read(text).and_then(|file| outlook.plan_file(&file));
+    plan.map_err(|mistakes| mistakes.to_string())
+}
+
+fn carry_out(database: &Database, plan: ConfigPlan) -> Result<Database, String> {
+    let mut database = database.clone();
+    for step in plan.steps {
+        let change = Change::from_bytes(&Change::from(verb_of(step)).to_bytes()).unwrap();
+        let effects = change.judge(&database, &seen(), database.position());
+        database = database.with(&effects.map_err(|refusal| refusal.text)?);
+    }
+    Ok(database)
+}
+
+pub(crate) fn applied(database: &Database, text: &str) -> Database {
+    carry_out(database, plan(database, text).unwrap()).unwrap()
+}
+
+fn export(database: &Database) -> String {
+    Configuration::of(database).to_string()
+}
+
+fn keys(plan: &ConfigPlan) -> Vec<&str> {
+    let changes = plan.plan.changes.iter();
+    changes.map(|change| change.key.as_str()).collect()
+}
+
+/// The same with `web` on the node `a`.
+fn running(database: &Database) -> Database {
+    let node = ("groups/web/node", "a".into());
+    with(database, &[node, ("groups/web/assigned", "1.1".into())])
+}
+
+#[test]
+fn an_export_is_the_file_that_was_applied_without_the_state() {
+    let database = running(&applied(&empty(), FILE));
+    assert_eq!(export(&database), FILE);
+    assert_eq!(plan(&database, FILE).unwrap().steps, []);
+}
+
+#[test]
+fn the_file_is_read_as_people_save_and_type_it() {
+    let database = applied(&empty(), FILE);
+    let (top, tables) = FILE.split_once("\n\n").unwrap();
+    let reversed: Vec<&str> = tables.rsplit("\n\n").collect();
+    for variant in [
+        FILE.replace('\n', "\r\n"),
+        FILE.replace('\n', "\r"),
+        format!("\u{feff}{FILE}"),
+        FILE.replace(" = ", "\t=\t").replace("\n[", "\n\t["),
+        format!("{top}\n{}", reversed.join("\n")),
+        format!("# Gr\u{fffd}n\n{}", FILE.trim_end()),
+        FILE.replace("stop_s = 300", "stop_s = \"5m\""),
+        FILE.replace("22:00-05:00", "22-5"),
+        FILE.replace("prefer = [\"a\"]", "prefer = \"a\""),
+        FILE.replace("wanted = false", "wanted = \"no\""),
+        FILE.replace("\"100\"", "100"),
+        FILE.replace(
+            "parameters.address",
+            "[groups.web.resources.ip.parameters]\naddress",
+        ),
+    ] {
+        assert_ne!(variant, FILE);
+        assert_eq!(plan(&database, &variant).unwrap().steps, [], "{variant}");
+    }
+}
+
+#[test]
+fn a_mistake_has_its_line_and_the_nearest_known_name() {
+    for (right, wrong, expected) in [
+        (
+            "prefer =",
+            "prefered =",
+            "line 18: unknown key \"prefered\" in [groups.web]; did you mean prefer?",
+        ),
+        (
+            "[groups.db]",
+            "[group.db]",
+            "line 14: unknown key \"group\"; did you mean groups?",
+        ),
+        (
+            "[groups.db]",
+            "[[groups.db]]",
+            "line 14: [groups.db] must be a table",
+        ),
+        (
+            "wanted = false",
+            "node = \"a\"",
+            "line 15: unknown key \"node\" in [groups.db]; that is state",
+        ),
+        (
+            "stop_s = 300",
+            "stop_s = 0",
+            "line 28: stop_s is 0, and can be 1 to 86400",
+        ),
+        (
+            "stop_s = 300",
+            "stop_s = 3\nstop_s = 4",
+            "line 29: this is not TOML: duplicate key",
+        ),
+        (
+            "parameters.address",
+            "address",
+            "line 23: unknown key \"address\" in [groups.web.resources.ip]; a parameter is",
+        ),
+        (
+            "parameters.address",
+            "parameters.adress",
+            "line 23: the type address has no parameter \"adress\"; did you mean address?",
+        ),
+        (
+            "\"command\"",
+            "\"comand\"",
+            "line 26: there is no type of resource \"comand\"; did you mean command?",
+        ),
+        (
+            "kind = \"address\"\n",
+            "",
+            "line 21: [groups.web.resources.ip] has no kind",
+        ),
+        ("10.0.0.50/24", "10.0.0.500/24", "line 21: web.ip:"),
+        (
+            "[\"ip\"]",
+            "[\"ipp\"]",
+            "line 27: there is no resource ipp; did you mean ip?",
+        ),
+        ("[\"a\"]", "[\"z\"]", "line 18: there is no node z"),
+        (
+            "wanted = false",
+            "after = [\"wbe\"]",
+            "line 15: there is no group wbe",
+        ),
+        ("[\"a\"]", "[“a”]", "typographic quotes"),
+        (
+            "sleep 1000",
+            "sl\u{fffd}p",
+            "line 29: command has a character that is not UTF-8",
+        ),
+        (
+            "cluster = \"alpha\"\n",
+            "",
+            "line 1: prune needs the name of the cluster",
+        ),
+        (
+            "10.0.0.50/24",
+            "10.0.0.1/24",
+            "would both have the address 10.0.0.1",
+        ),
+    ] {
+        let message = plan(&empty(), &FILE.replacen(right, wrong, 1)).unwrap_err();
+        assert!(message.contains(expected), "{wrong}: {message}");
+    }
+    let many: String = (0..1000)
+        .map(|number| format!("key{number} = 1\n"))
+        .collect();
+    assert!(plan(&empty(), &many).unwrap_err().ends_with("and 980 more"));
+    let deep = format!("a = {}", "[".repeat(100_000));
+    assert!(plan(&empty(), &deep).unwrap_err().contains("not TOML"));
+    let dotted = format!("apps{} = 1", ".a".repeat(100_000));
+    assert!(plan(&empty(), &dotted).is_err());
+}
+
+#[test]
+fn only_a_file_of_this_cluster_that_says_so_removes_what_it_does_not_list() {
+    let database = applied(&empty(), FILE);
+    for text in ["", "[groups.db]", "cluster = \"beta\"\nprune = true"] {
+        assert_eq!(plan(&database, text).unwrap().steps, [], "{text}");
+    }
+    let text = "cluster = \"alpha\"\nprune = true\napps.shop.limit = 100";
+    let removed = ["alerts/mail", "apps/shop", "groups/db", "groups/web"];
+    assert_eq!(keys(&plan(&database, text).unwrap()), removed);
+    let left = applied(&database, text);
+    assert_eq!(left.get("apps/shop/limit"), Some(&"100".into()));
+    let renamed = plan(&database, "networks.eth0.prefix = \"10.0.0.0/24\"").unwrap();
+    assert_eq!(keys(&renamed), ["networks/eth0/prefix", "networks/lan"]);
+}
+
+#[test]
+fn a_secret_is_named_and_kept_and_never_shown() {
+    let text = "[groups.db.resources.server]\nkind = \"ocf:example:db\"\n";
+    let (given, named) = (
+        format!("{text}parameters.passwd = \"hunter2\""),
+        format!("{text}secrets = [\"passwd\"]"),
+    );
+    let first = plan(&empty(), &given).unwrap();
+    assert!(!format!("{:?}", first.plan).contains("hunter2"));
+    let database = applied(&empty(), &given);
+    assert!(export(&database).ends_with(&format!("{named}\n")));
+    assert_eq!(plan(&database, &named).unwrap().steps, []);
+
+    let key = "groups/db/resources/server/parameters/passwd";
+    assert_eq!(plan(&empty(), &named).unwrap().secrets, [key]);
+    let rebuilt = applied(&empty(), &named);
+    assert!(!rebuilt.views().groups["db"].resources["server"].wanted);
+    assert_eq!(plan(&rebuilt, &named).unwrap().steps, []);
+}
+
+#[test]
+fn the_owner_refuses_a_step_whose_object_has_changed_since_the_plan() {
+    let database = applied(&empty(), FILE);
+    let made = || plan(&database, &FILE.replace("300", "20")).unwrap();
+    let changed = with(&database, &[("groups/web/moves_max", 1.into())]);
+    let refusal = carry_out(&changed, made()).unwrap_err();
+    assert!(refusal.contains("groups/web has changed"), "{refusal}");
+    let done = carry_out(&running(&database), made()).unwrap();
+    assert_eq!(carry_out(&done, made()), Ok(done.clone()));
+    let held = with(&database, &[("groups/web/hold", true.into())]);
+    assert!(carry_out(&held, made()).unwrap_err().contains("is held"));
+}
+
+#[test]
+fn what_needs_a_changed_resource_restarts_with_it() {
+    let database = running(&applied(&empty(), FILE));
+    let actions = |text: &str| -> Vec<String> {
+        let actions = plan(&database, text).unwrap().plan.actions.into_iter();
+        actions.map(|action| action.text).collect()
+    };
+    let both = ["web.ip restarts on a", "web.main.1 restarts on a"];
+    assert_eq!(actions(&FILE.replace(".50/", ".51/")), both);
+    assert_eq!(actions(&FILE.replace("1000", "2000")), both[1..]);
+    assert_eq!(actions(&FILE.replace("300", "20")), [""; 0]);
+}
+
+#[test]
+fn a_disk_goes_to_another_group_only_when_the_first_has_stopped() {
+    let disk = |group: &str| {
+        format!(
+            "cluster = \"alpha\"\nprune = true\n[groups.{group}.resources.disk]\nkind = \"filesystem\"\n\
+             parameters = {{ disk = \"/dev/disk/by-id/wwn-1\", at = \"/srv\" }}\n"
+        )
+    };
+    let database = running(&applied(&empty(), &disk("web")));
+    let steps = plan(&database, &disk("www")).unwrap().steps;
+    assert_eq!(
+        (steps.len(), &steps[0].removes[..]),
+        (2, &["web".to_owned()][..])
+    );
+    let message = plan(&database, &(disk("www") + "[groups.web]")).unwrap_err();
+    assert!(message.contains("First: qctl group stop web"), "{message}");
+}
+
+#[test]
+fn a_thousand_groups_are_applied_in_steps_that_are_each_valid() {
+    let mut text = String::new();
+    for number in 0..1000 {
+        let (apart, after) = (999 - number, (number + 500).min(999));
+        writeln!(text, "[groups.g{number}]\napart = [\"g{apart}\"]").unwrap();
+        if after != number {
+            writeln!(text, "after = [\"g{after}\"]").unwrap();
+        }
+        let main = "{ kind = \"command\", parameters.command = \"sleep 1000\" }";
+        writeln!(text, "resources.main = {main}").unwrap();
+    }
+    let whole = plan(&empty(), &text).unwrap();
+    assert!(whole.steps.len() > 1);
+    assert_eq!(whole.plan.actions.len(), 1000);
+    // A run that has ended after its first steps is completed by the next one.
+    let mut part = whole.clone();
+    part.steps.truncate(2);
+    let resumed = applied(&carry_out(&empty(), part).unwrap(), &text);
+    let database = carry_out(&empty(), whole).unwrap();
+    assert_eq!(export(&resumed), export(&database));
+    assert_eq!(plan(&database, &text).unwrap().steps, []);
+}
+
+/// What each key means, and its default. Which keys there are, and their values, come from the table of fields.
+const MEANINGS: &[(&str, &str, &str)] = &[
+    (
+        "nodes/addresses",
+        "where the other nodes reach it; `apply` only compares them",
+        "",
+    ),
+    ("networks/for", "what the network carries", "`both`"),
+    ("networks/prefix", "its addresses", "required"),
+    (
+        "types/program",
+        "stored with the type; no built-in type uses it",
+        "none",
+    ),
+    (
+        "types/only",
+        "the nodes that can run resources of this type",
+        "all",
+    ),
+    ("alerts/program", "the program to run for an event", "none"),
+    (
+        "alerts/to",
+        "the recipient, as `CRM_alert_recipient`",
+        "empty",
+    ),
+    (
+        "alerts/events",
+        "the events that it is run for",
+        "`node`, `fencing`, `resource`",
+    ),
+    (
+        "groups/wanted",
+        "whether it runs",
+        "as it is; a new group runs",
+    ),
+    (
+        "groups/prefer",
+        "the nodes that it prefers, the best first",
+        "none",
+    ),
+    ("groups/only", "the only nodes that may run it", "all"),
+    (
+        "groups/failback",
+        "when it returns to a preferred node",
+        "`never`",
+    ),
+    (
+        "groups/failback_days",
+        "the days on which those hours begin, such as `Sat,Sun`",
+        "all",
+    ),
+    (
+        "alerts/url_file",
+        "a file on each node with the URL to post events to",
+        "none",
+    ),
+    ("groups/after", "groups that start before it", "none"),
+    ("groups/apart", "groups whose nodes it avoids", "none"),
+    ("groups/moves_max", "automatic moves in six hours", "10"),
+    (
+        "resources/kind",
+        "its type, as `qctl resource kinds` lists them",
+        "required",
+    ),
+    (
+        "resources/needs",
+        "resources of the group that are online before it",
+        "none",
+    ),
+    (
+        "resources/own_monitor",
+        "whether it has a monitor process of its own",
+        "`false`",
+    ),
+    (
+        "resources/restart",
+        "what follows its last restart",
+        "`move`",
+    ),
+    ("resources/restarts_max", "restarts on the same node", "3"),
+    (
+        "resources/restarts_within_s",
+        "the period in which restarts are counted",
+        "900",
+    ),
+    ("resources/looks_alive_s", "time between quick checks", "5"),
+    ("resources/is_alive_s", "time between thorough checks", "60"),
+    (
+        "resources/start_s",
+        "time to start without a sign of progress",
+        "180",
+    ),
+    (
+        "resources/stop_s",
+        "time to stop before it is forced",
+        "180",
+    ),
+    (
+        "resources/wanted",
+        "whether it runs when its group does",
+        "as it is; a new one runs",
+    ),
+    (
+        "resources/follows",
+        "local files that travel with it",
+        "none",
+    ),
+];
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other forms are written as texts"
+)]
+fn values_of(field: &Field) -> String {
+    match field.form {
+        Form::Text(bytes) => format!("text, at most {bytes} bytes"),
+        Form::Word(words) => format!("`{}`", words.join("`, `")),
+        Form::Name => "a name".into(),
+        Form::Names => "list of names".into(),
+        Form::Texts => "list of texts".into(),
+        Form::Events => "list of events or their kinds".into(),
+        Form::Flag => "`true`, `false`".into(),
+        Form::Number(least, most) if field.name.ends_with("_s") => {
+            format!("{least} to {most} seconds")
+        }
+        Form::Number(least, most) => format!("{least} to {most}"),
+        Form::Prefix => "such as `10.0.0.0/24`".into(),
+        Form::Failback => "`never`, `always`, hours such as `22:00-05:00`".into(),
+        _ => "text".into(),
+    }
+}
+
+fn reference() -> String {
+    let mut text = String::new();
+    for section in SECTIONS.into_iter().chain(["resources"]) {
+        let above = if section == "resources" {
+            "groups.NAME."
+        } else {
+            ""
+        };
+        writeln!(text, "\n### `[{above}{section}.NAME]`\n").unwrap();
+        writeln!(
+            text,
+            "| key | value | meaning | default |\n|---|---|---|---|"
+        )
+        .unwrap();
+        for field in keys_of(section) {
+            let key = format!("{section}/{}", field.name);
+            let known = MEANINGS.iter().find(|(known, ..)| *known == key);
+            let (_, meaning, default) = known.unwrap_or_else(|| panic!("add {key} to MEANINGS"));
+            let (name, values) = (field.name, values_of(field));
+            writeln!(text, "| `{name}` | {values} | {meaning} | {default} |").unwrap();
+        }
+    }
+    text
+}
+
+#[test]
+fn the_reference_is_the_table_of_fields() {
+    const BEGIN: &str = "<!-- generated from the table of fields: begin -->\n";
+    const END: &str = "\n<!-- generated: end -->";
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
+    let page = std::fs::read_to_string(&path).unwrap();
+    let (before, rest) = page.split_once(BEGIN).unwrap();
+    let (_, after) = rest.split_once(END).unwrap();
+    let current = format!("{before}{BEGIN}{}{END}{after}", reference());
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(path, &current).unwrap();
+    } else {
+        let next = "UPDATE_DOCS=1 cargo test --test cluster the_reference";
+        assert!(
+            page == current,
+            "docs/configuration.md is out of date: {next}"
+        );
+    }
+    let (_, example) = page.split_once("```toml\n").unwrap();
+    let (example, _) = example.split_once("```").unwrap();
+    assert!(
+        applied(&empty(), example)
+            .views()
+            .groups
+            .contains_key("web")
+    );
+}

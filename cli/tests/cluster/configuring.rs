@@ -1,0 +1,250 @@
+//! `config export`, `config apply` and `--dry-run` on running clusters.
+
+use crate::world::{Said, World, until};
+use serde_json::{Value, json};
+
+fn export(world: &World, host: &str) -> String {
+    let exported = world.run(host, &["config", "export"]).done();
+    exported["file"].as_str().unwrap().to_owned()
+}
+
+pub(crate) fn apply(world: &World, host: &str, text: impl AsRef<[u8]>, more: &[&str]) -> Said {
+    let file = world.file("alpha.toml");
+    std::fs::write(&file, text).unwrap();
+    let args = [&["config", "apply", file.to_str().unwrap()], more].concat();
+    world.run(host, &args)
+}
+
+fn actions(plan: &Value) -> Vec<&str> {
+    let actions = plan["actions"].as_array().unwrap().iter();
+    actions.map(|one| one["text"].as_str().unwrap()).collect()
+}
+
+/// A group that writes into a file who runs it, as `World::create_witness` makes one.
+fn witness(world: &World, group: &str, settings: &str) -> String {
+    format!(
+        "\n[groups.{group}]\n{settings}\n[groups.{group}.resources.main]\nkind = \"command\"\n\
+         parameters.command = '''sh -c 'while :; do echo \"$QCTL_NODE $$\" >> {}; sleep 0.01; done' {group}'''\n",
+        world.file(group).display()
+    )
+}
+
+#[test]
+fn apply_shows_its_plan_and_stops_only_what_differs() {
+    let world = World::cluster(&["a"]);
+    let groups = ["kept", "changed", "old"].map(|group| witness(&world, group, ""));
+    apply(&world, "a", groups.concat(), &["--yes"]).done();
+    let file = export(&world, "a");
+    let same = apply(&world, "a", &file, &[]).done();
+    assert_eq!(
+        (&same["changed"], &same["changes"]),
+        (&json!(false), &json!([]))
+    );
+    // As PowerShell's `>` saves it.
+    let windows = format!("\u{feff}{}", file.replace('\n', "\r\n"));
+    let windows: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(apply(&world, "a", windows, &[]).done()["changed"], false);
+
+    let old = file.find("\n[groups.old]").unwrap();
+    let edited = file[..old]
+        .replace("' changed", "' again")
+        .replace("[groups.kept]\n", "[groups.kept]\nmoves_max = 3\n")
+        + &witness(&world, "new", "after = [\"kept\"]");
+    let plan = apply(&world, "a", &edited, &[]);
+    plan.refused(107, "--yes");
+    let expected = [
+        "changed.main restarts on a",
+        "new starts on a",
+        "old stops on a",
+    ];
+    assert_eq!(actions(&plan.document), expected);
+    let dry = apply(&world, "a", &edited, &["--dry-run", "--yes"]).done();
+    assert_eq!(dry["changes"], plan.document["changes"]);
+    assert_eq!(export(&world, "a"), file);
+
+    let token = plan.document["token"].as_str().unwrap();
+    world.run("a", &["config", "set", "apps/x=1"]).done();
+    apply(&world, "a", &edited, &["--yes", "--if", token]).refused(107, "has changed");
+    world.run("a", &["config", "delete", "apps/x"]).done();
+    let other = edited.replace("moves_max = 3", "moves_max = 4");
+    apply(&world, "a", other, &["--yes", "--if", token]).refused(107, "has changed");
+
+    let applied = apply(&world, "a", &edited, &["--yes", "--if", token]).done();
+    assert_eq!(applied["applied"], true);
+    for (group, instances) in [("kept", 1), ("changed", 2), ("new", 1)] {
+        world.runs_on(group);
+        assert_eq!(world.instances(group).len(), instances, "{group}");
+    }
+    world
+        .run("a", &["group", "show", "old"])
+        .refused(105, "no group");
+    assert_eq!(apply(&world, "a", &edited, &[]).done()["changed"], false);
+
+    // The nodes are asked, as for `resource set`.
+    let lacking = edited.replacen("sh -c", "/no/such/program", 1);
+    apply(&world, "a", lacking, &["--yes"]).refused(107, "/no/such/program");
+    assert_eq!(world.instances("changed").len(), 2);
+}
+
+#[test]
+fn a_plan_outlasts_a_failover_and_is_applied_by_the_next_owner() {
+    let world = World::cluster(&["a", "b"]);
+    let web = witness(&world, "web", "prefer = [\"a\"]");
+    apply(&world, "b", web, &["--yes"]).done();
+    let edited = export(&world, "b") + &witness(&world, "db", "");
+    let plan = apply(&world, "b", &edited, &["--dry-run"]).done();
+    world.kill_host("a");
+    let token = plan["token"].as_str().unwrap();
+    apply(&world, "b", &edited, &["--yes", "--if", token]).done();
+    assert!(world.runs_on("db").starts_with("b "));
+    until("web to run on b", || {
+        world.runs_on("web").starts_with("b ").then_some(())
+    });
+    assert_eq!(apply(&world, "b", &edited, &[]).done()["changed"], false);
+}
+
+#[test]
+fn a_new_cluster_is_rebuilt_from_an_export() {
+    let old = World::cluster(&["a", "b"]);
+    let sleep = ["--", "sleep", "1000"];
+    for args in [
+        &[&["group", "create", "web", "--prefer=a,b"], &sleep[..]].concat()[..],
+        &[&["group", "create", "db", "--only=b"], &sleep[..]].concat(),
+        &["network", "add", "lan", "192.0.2.0/24"],
+        &[
+            "config",
+            "set",
+            "alerts/log/program=/bin/true",
+            "alerts/log/parameters/token=hunter2",
+        ],
+        &["config", "set", "apps/shop/limit=100"],
+    ] {
+        old.run("a", args).done();
+    }
+    let file = export(&old, "a");
+    assert!(!file.contains("hunter2"), "{file}");
+    drop(old);
+
+    let new = World::cluster(&["a"]);
+    let applied = apply(&new, "a", &file, &["--yes"]).done();
+    assert_eq!(applied["invite"], json!(["b"]));
+    assert_eq!(applied["secrets"], json!(["alerts/log/parameters/token"]));
+    assert_eq!(actions(&applied), ["web starts on a"]);
+    new.run(
+        "a",
+        &["config", "set", "alerts/log/parameters/token=hunter3"],
+    )
+    .done();
+    new.join("b", "b", &new.invite("a", &[])).done();
+    let without_nodes = |file: &str| file[file.find("[networks.").unwrap()..].to_owned();
+    assert_eq!(without_nodes(&export(&new, "a")), without_nodes(&file));
+    until("db to start on the node that has joined", || {
+        let db = new.run("a", &["group", "show", "db"]).done();
+        (db["groups"][0]["state"] == "online").then_some(())
+    });
+}
+
+#[test]
+fn a_dry_run_prints_the_plan_and_changes_nothing() {
+    let world = World::cluster(&["a", "b"]);
+    let web = witness(&world, "web", "prefer = [\"a\"]");
+    apply(&world, "a", web, &["--yes"]).done();
+    let state = || world.run("b", &["config", "list", "groups"]).done();
+    let before = (state(), export(&world, "b"));
+    for (command, expected) in [
+        ("group stop web", &["web stops on a"][..]),
+        ("group move web b", &["web moves from a to b"]),
+        ("group restart web", &["web restarts on a"]),
+        ("group hold web", &[]),
+        ("group delete web", &["web stops on a"]),
+        ("group set web only=b prefer=b", &["web moves from a to b"]),
+        (
+            "group create db --prefer b -- sleep 1000",
+            &["db starts on b"],
+        ),
+        ("resource stop web.main", &["web.main stops on a"]),
+        ("resource set web.main stop_s=20", &[]),
+        (
+            "resource set web.main command=true",
+            &["web.main restarts on a"],
+        ),
+        ("node pause a", &["web moves from a to b"]),
+        ("node leave --shutdown", &[]),
+        ("network add lan 192.0.2.0/24", &[]),
+        ("config set apps/x=1", &[]),
+        ("cluster stop", &["web stops on a"]),
+        ("cluster hold --for 1h", &[]),
+    ] {
+        let mut args: Vec<&str> = command.split(' ').collect();
+        args.insert(2, "--dry-run");
+        let plan = world.run("b", &args).done();
+        assert_eq!(plan["changed"], true, "{command}");
+        assert_eq!(actions(&plan), expected, "{command}");
+    }
+    for command in ["group start web --dry-run", "cluster start --dry-run"] {
+        let args: Vec<&str> = command.split(' ').collect();
+        assert_eq!(world.run("b", &args).done()["changed"], false);
+    }
+    let stop = world
+        .run("b", &["group", "stop", "web", "--dry-run"])
+        .done();
+    let change = json!({"op": "change", "key": "groups/web/wanted", "from": "yes", "to": "no"});
+    assert_eq!(stop["changes"], json!([change]));
+    let nowhere = world.run("b", &["group", "move", "web", "z", "--dry-run"]);
+    nowhere.refused(105, "no node");
+    assert_eq!((state(), export(&world, "b")), before);
+    assert_eq!(world.instances("web").len(), 1);
+    assert_eq!(
+        world.run("b", &["status"]).done()["nodes"][1]["leaving"],
+        false
+    );
+}
+
+/// The processor time in a process's `stat`: its own from field 14, that of its ended children from field 16.
+fn processor_ms(process: &str, field: usize) -> u64 {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
+    let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
+    let ticks = fields.skip(field - 3).take(2);
+    ticks.map(|ticks| 10 * ticks.parse::<u64>().unwrap()).sum()
+}
+
+#[test]
+#[ignore = "a measurement: run it alone, with --release and --nocapture"]
+#[expect(clippy::print_stdout, reason = "the figures are its result")]
+fn figures_with_a_thousand_groups() {
+    let world = World::cluster(&["a"]);
+    let group = |number| {
+        format!(
+            "[groups.g{number}]\nwanted = false\nprefer = [\"a\"]\n\
+             resources.one = {{ kind = \"command\", parameters.command = \"sleep 1000\" }}\n\
+             resources.two = {{ kind = \"command\", parameters.command = \"sleep 2000\", needs = [\"one\"] }}\n"
+        )
+    };
+    let service = world.service("a").unwrap().to_string();
+    let measure = |what: &str, args: &[&str], text: &str, code: i32| {
+        std::fs::write(world.file("input"), text).unwrap();
+        let mut qctl = std::process::Command::new(env!("CARGO_BIN_EXE_qctl"));
+        qctl.arg("config").args(args);
+        qctl.env("QCTL_HOST_FILES", world.file("a"));
+        qctl.stdin(std::fs::File::open(world.file("input")).unwrap());
+        let used = || processor_ms(&service, 14) + processor_ms("self", 16);
+        let (before, began) = (used(), std::time::Instant::now());
+        let output = qctl.output().unwrap();
+        let (elapsed, used) = (began.elapsed().as_millis(), used() - before);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{what}: {said}");
+        println!("{what}: {elapsed} ms, {used} ms of processor time in qctl and the service");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let new: String = (0..1000).map(group).collect();
+    let plan = &["apply", "-"];
+    measure("plan, all new", plan, &new, 107);
+    measure("apply, all new", &["apply", "-", "--yes"], &new, 0);
+    let file = measure("export", &["export"], "", 0);
+    assert_eq!(file.matches("kind = ").count(), 2000);
+    measure("plan, none differs", plan, &file, 0);
+    let one = file.replacen("sleep 2000", "sleep 3000", 1);
+    measure("plan, one differs", plan, &one, 107);
+    let all = file.replace("wanted = false", "wanted = true");
+    measure("plan, all start", plan, &all, 107);
+}

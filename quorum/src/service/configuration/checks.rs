@@ -1,0 +1,199 @@
+//! Mistakes that show when the objects of a file are compared with each other and with the cluster.
+//!
+//! The owner refuses most of them as well. They are found here so that each has its line. What the cluster already has is never a
+//! mistake, whichever version let it in.
+
+use super::mistakes::{Mistakes, suggestion};
+use super::wishes::Wishes;
+use super::{Configuration, Object};
+use crate::kinds::{self, COMMAND, Place, ocf};
+use quorum_core::database::{Database, Value};
+use quorum_core::views::Resource;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Parameters that name storage which two nodes must not use at once.
+const STORAGE: [&str; 5] = ["disk", "device", "vgname", "volgrpname", "pool"];
+
+pub(super) fn check(
+    file: &Configuration,
+    wishes: &Wishes,
+    database: &Database,
+) -> Result<(), Mistakes> {
+    let views = database.views();
+    let removed = wishes.removed.iter();
+    let removed: BTreeSet<&str> = removed
+        .filter_map(|key| key.strip_prefix("groups/"))
+        .collect();
+    let stay = views.groups.values();
+    let stay = stay.filter(|group| !group.deleting && !removed.contains(group.name.as_str()));
+    let listed = |section| file.section(section).map(|(name, _)| name);
+    let groups = listed("groups").chain(stay.map(|group| group.name.as_str()));
+    let nodes = listed("nodes").chain(views.nodes.keys().map(String::as_str));
+    let (groups, nodes): (BTreeSet<&str>, BTreeSet<&str>) = (groups.collect(), nodes.collect());
+    let mut checks = Checks {
+        file,
+        database,
+        mistakes: Mistakes::default(),
+    };
+    for (name, group) in file.section("groups") {
+        for field in ["after", "apart"] {
+            checks.names(group, &format!("groups/{name}/{field}"), "group", &groups);
+        }
+    }
+    let given_up = given_up(wishes, database);
+    for (key, object) in &wishes.changed {
+        for field in ["prefer", "only"] {
+            checks.names(object, &format!("{key}/{field}"), "node", &nodes);
+        }
+        let Some(group) = key.strip_prefix("groups/") else {
+            continue;
+        };
+        let resources: BTreeSet<&str> = object.resources(key).collect();
+        for name in &resources {
+            let needs = format!("{key}/resources/{name}/needs");
+            checks.names(object, &needs, "resource", &resources);
+            checks.resource(object, group, name, &given_up);
+        }
+    }
+    checks.mistakes.or(())
+}
+
+struct Checks<'a> {
+    file: &'a Configuration,
+    database: &'a Database,
+    mistakes: Mistakes,
+}
+
+impl Checks<'_> {
+    fn names(&mut self, object: &Object, key: &str, what: &str, known: &BTreeSet<&str>) {
+        let present = self.database.get(key).and_then(Value::list);
+        let is_awaited = |name| what == "node" && present.is_some_and(|all| all.contains(name));
+        for name in object.list(key) {
+            if !known.contains(name.as_str()) && !is_awaited(name) {
+                self.mistakes.note(self.file.line(key), || {
+                    let mut hint = suggestion(name, known.iter().copied());
+                    if what == "node" {
+                        hint += &format!(" (a node that joins later needs a table [nodes.{name}])");
+                    }
+                    format!("there is no {what} {name}; {hint}")
+                });
+            }
+        }
+    }
+
+    fn resource(&mut self, object: &Object, group: &str, name: &str, given_up: &GivenUp<'_>) {
+        let above = format!("groups/{group}/resources/{name}");
+        let kind = object.values.get(&format!("{above}/kind"));
+        let kind = kind.and_then(Value::text).unwrap_or_default();
+        let parameters = object.parameters(&above);
+        let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_string()));
+        let mut parameters: BTreeMap<String, String> = parameters.collect();
+        let known = self.database.views().groups.get(group);
+        let known = known.and_then(|group| group.resources.get(name));
+        let known = known.filter(|known| known.kind == kind);
+        if known.is_some_and(|known| known.parameters == parameters) {
+            return;
+        }
+        for storage in STORAGE.iter().filter_map(|name| parameters.get(*name)) {
+            if let Some(other) = given_up
+                .get(storage.as_str())
+                .filter(|other| **other != group)
+            {
+                self.mistakes.note(self.file.line(&above), || {
+                    format!(
+                        "{group}.{name} would use {storage} while {other} may still have it. First: qctl group stop {other}"
+                    )
+                });
+            }
+        }
+        if !self.parameters_are_known(&above, kind, &parameters, known) {
+            return;
+        }
+        // A secret that has yet to be set counts as given.
+        let listed = self.file.objects.get(&format!("groups/{group}"));
+        let secrets = listed.into_iter().flat_map(|listed| &listed.secrets);
+        let prefix = format!("{above}/parameters/");
+        for secret in secrets.filter_map(|key| key.strip_prefix(&prefix)) {
+            let given = parameters.entry(secret.to_owned());
+            given.or_insert_with(|| "secret".to_owned());
+        }
+        let checked = kinds::check(kind, &parameters).and_then(|()| {
+            if !kind.starts_with("ocf:") {
+                return Ok(());
+            }
+            ocf::check(Place {
+                kind: kind.to_owned(),
+                parameters,
+                ..Place::default()
+            })
+        });
+        if let Err(why) = checked {
+            self.mistakes
+                .note(self.file.line(&above), || format!("{group}.{name}: {why}"));
+        }
+    }
+
+    /// Agents and programs of others have parameters of their own; the built-in types have only those of their table.
+    fn parameters_are_known(
+        &mut self,
+        above: &str,
+        kind: &str,
+        parameters: &BTreeMap<String, String>,
+        before: Option<&Resource>,
+    ) -> bool {
+        let Ok(about) = kinds::about(kind) else {
+            let line = self.file.line(&format!("{above}/kind"));
+            self.mistakes.note(line, || {
+                let hint = suggestion(kind, kinds::kinds().iter().map(|about| about.name));
+                format!("there is no type of resource {kind:?}; {hint}")
+            });
+            return false;
+        };
+        if ![COMMAND, "address", "filesystem", "unit"].contains(&about.name) {
+            return true;
+        }
+        let known = about.parameters.iter().map(|one| one.name);
+        let mut are_known = true;
+        for name in parameters.keys() {
+            let is_old = before.is_some_and(|before| before.parameters.contains_key(name));
+            if !is_old && !known.clone().any(|known| known == name) {
+                are_known = false;
+                let line = self.file.line(&format!("{above}/parameters/{name}"));
+                self.mistakes.note(line, || {
+                    let hint = suggestion(name, known.clone());
+                    format!("the type {kind} has no parameter {name:?}; {hint}")
+                });
+            }
+        }
+        are_known
+    }
+}
+
+/// Storage that a running group gives up, with the name of that group. Nothing orders its unmount before another group's mount.
+type GivenUp<'a> = BTreeMap<&'a str, &'a str>;
+
+fn given_up<'a>(wishes: &Wishes, database: &'a Database) -> GivenUp<'a> {
+    let mut found = GivenUp::new();
+    for (key, wish) in &wishes.changed {
+        let group = key.strip_prefix("groups/");
+        let group = group.and_then(|name| database.views().groups.get(name));
+        let Some(group) = group.filter(|group| group.assignment.is_some()) else {
+            continue;
+        };
+        for resource in group.resources.values() {
+            for storage in STORAGE
+                .iter()
+                .filter_map(|name| resource.parameters.get(*name))
+            {
+                if !wish
+                    .values
+                    .values()
+                    .any(|value| value.text() == Some(storage))
+                {
+                    found.insert(storage, &group.name);
+                }
+            }
+        }
+    }
+    found
+}

@@ -1,0 +1,98 @@
+//! The plan of a change or of a file, made by the code that would judge the change and place the groups.
+
+use super::mistakes::Mistakes;
+use super::wishes::Wishes;
+use super::{Configuration, actions, checks, differences, steps};
+use crate::service::requests::{ApplyStep, ChangePlan, ConfigPlan};
+use quorum_core::change::{Change, is_configuration};
+use quorum_core::database::{Database, Effect, Refusal};
+use quorum_core::placement::{Clock, Seen};
+use ring::digest::{Context, SHA256};
+
+/// The bytes of a token.
+const TOKEN_BYTES: usize = 6;
+
+/// A cluster at one moment: what plans are made from.
+#[derive(Debug)]
+pub struct Outlook<'a> {
+    pub(super) database: &'a Database,
+    pub(super) seen: Seen,
+    pub(super) clock: Clock,
+}
+
+impl<'a> Outlook<'a> {
+    /// A cluster with this database, of whose nodes and groups this was reported.
+    #[must_use]
+    pub const fn new(database: &'a Database, seen: Seen, clock: Clock) -> Self {
+        Self {
+            database,
+            seen,
+            clock,
+        }
+    }
+
+    /// What this change would do.
+    ///
+    /// # Errors
+    /// The refusal that it would get.
+    pub fn plan_change(&self, change: &Change) -> Result<ChangePlan, Refusal> {
+        Ok(self.plan(self.judge(change, self.database)?))
+    }
+
+    /// What this file would change, and the steps that do it.
+    ///
+    /// # Errors
+    /// The mistakes of the file, or the refusal that one of its steps would get.
+    pub fn plan_file(&self, file: &Configuration) -> Result<ConfigPlan, Mistakes> {
+        let mut wishes = Wishes::of(file, self.database);
+        checks::check(file, &wishes, self.database)?;
+        let (steps, effects) = steps::cut(self, &wishes)?;
+        let mut plan = self.plan(effects);
+        plan.remarks.append(&mut wishes.remarks);
+        Ok(ConfigPlan {
+            plan,
+            token: self.token(&steps),
+            invite: wishes.invite,
+            secrets: wishes.secrets,
+            steps,
+        })
+    }
+
+    pub(super) fn judge(
+        &self,
+        change: &Change,
+        database: &Database,
+    ) -> Result<Vec<Effect>, Refusal> {
+        let mut next = database.position();
+        next.place += 1;
+        change.judge(database, &self.seen, next)
+    }
+
+    fn plan(&self, effects: Vec<Effect>) -> ChangePlan {
+        let mut plan = ChangePlan {
+            position: self.database.position().to_string(),
+            changed: !effects.is_empty(),
+            ..ChangePlan::default()
+        };
+        if plan.changed {
+            let after = self.database.with(&effects);
+            plan.changes = differences::between(self.database, &after, &effects);
+            if effects.iter().any(Effect::concerns_cluster) {
+                (plan.actions, plan.remarks) = actions::of(self, &after, effects);
+            }
+        }
+        plan
+    }
+
+    /// It depends on the configuration and on the steps, and not on the state: a failover leaves it valid.
+    fn token(&self, steps: &[ApplyStep]) -> String {
+        let mut sum = Context::new(&SHA256);
+        for (key, value) in self.database.below("") {
+            if is_configuration(key.as_str()) {
+                sum.update(format!("{key}={value:?}\n").as_bytes());
+            }
+        }
+        sum.update(&serde_json::to_vec(steps).unwrap_or_default());
+        data_encoding::HEXLOWER.encode(&sum.finish().as_ref()[..TOKEN_BYTES])
+    }
+}

@@ -1,0 +1,334 @@
+//! The text of a file as a configuration. Each key is checked by itself here; `checks` compares them with each other.
+
+use super::mistakes::{Mistakes, nearest, suggestion};
+use super::values::Written;
+use super::{Configuration, FILE_BYTES_MAX, SECTIONS, keys_of};
+use quorum_core::database::{Key, Value};
+use quorum_core::views::{Form, check_name, fields_of, form_of};
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+/// The keys outside any table.
+const TOP: [&str; 4] = ["cluster", "prune", "secrets", "apps"];
+
+/// Characters that word processors and web pages put in the place of quotes, spaces and hyphens.
+const TYPOGRAPHIC: [char; 7] = ['“', '”', '„', '‘', '’', '\u{a0}', '–'];
+
+type Item<'a> = &'a Spanned<DeValue<'a>>;
+
+impl Configuration {
+    /// Reads the text of a file, with any line ends and with or without a byte-order mark.
+    ///
+    /// # Errors
+    /// Its mistakes, each with its line.
+    pub fn read(text: &str) -> Result<Self, Mistakes> {
+        let mut mistakes = Mistakes::default();
+        if text.len() > FILE_BYTES_MAX {
+            mistakes.note(None, || {
+                format!("a file has at most {FILE_BYTES_MAX} bytes")
+            });
+            return Err(mistakes);
+        }
+        let text = text.trim_start_matches('\u{feff}');
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let mut reader = Reader {
+            text: &text,
+            line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
+            read: Self::default(),
+            mistakes,
+        };
+        let parsed = DeTable::parse(&text);
+        match &parsed {
+            Ok(table) => reader.top(table.get_ref()),
+            Err(error) => reader.no_toml(error),
+        }
+        reader.mistakes.or(reader.read)
+    }
+}
+
+struct Reader<'a> {
+    text: &'a str,
+    line_ends: Vec<usize>,
+    read: Configuration,
+    mistakes: Mistakes,
+}
+
+/// Where a table is.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    /// The key of its object, such as `groups/web`.
+    object: &'a str,
+    /// Its own key: that of the object, or of one of its resources.
+    above: &'a str,
+    /// Whose fields it has.
+    fields: &'a str,
+}
+
+impl<'a> Reader<'a> {
+    fn line(&self, at: usize) -> usize {
+        self.line_ends.partition_point(|end| *end < at) + 1
+    }
+
+    fn no_toml(&mut self, error: &toml::de::Error) {
+        let line = error.span().map(|span| self.line(span.start));
+        let text = line.and_then(|line| self.text.lines().nth(line - 1));
+        let text = text.unwrap_or_default();
+        let hint = if text.contains(TYPOGRAPHIC) {
+            "; the line has typographic quotes, dashes or spaces: type plain ones"
+        } else if self.text.trim_start().starts_with('<') {
+            "; qctl pacemaker import translates a CIB"
+        } else if text.contains('\\') {
+            "; a text with backslashes goes between single quotes"
+        } else {
+            ""
+        };
+        let message = error.message();
+        self.mistakes
+            .note(line, || format!("this is not TOML: {message}{hint}"));
+    }
+
+    /// The entries of a table, in the order of the file.
+    fn entries(&self, table: &'a DeTable<'a>) -> Vec<(usize, &'a str, Item<'a>)> {
+        let entries = table.iter().map(|(key, item)| {
+            let name: &str = key.get_ref();
+            (self.line(key.span().start), name, item)
+        });
+        let mut entries: Vec<_> = entries.collect();
+        entries.sort_by_key(|(line, ..)| *line);
+        entries
+    }
+
+    /// The entries of what has to be a table.
+    fn table(&mut self, line: usize, key: &str, item: Item<'a>) -> Vec<(usize, &'a str, Item<'a>)> {
+        if let Some(table) = item.get_ref().as_table() {
+            return self.entries(table);
+        }
+        self.mistakes.note(Some(line), || {
+            format!("{} must be a table, with single brackets", dotted(key))
+        });
+        Vec::new()
+    }
+
+    /// The value, or a note of what is wrong with it.
+    fn checked<T>(&mut self, line: usize, name: &str, value: Result<T, String>) -> Option<T> {
+        let note = |why| self.mistakes.note(Some(line), || format!("{name} {why}"));
+        value.map_err(note).ok()
+    }
+
+    fn top(&mut self, table: &'a DeTable<'a>) {
+        for (line, name, item) in self.entries(table) {
+            let written = Written::new(self.text, item);
+            match name {
+                "cluster" => self.read.cluster = self.checked(line, name, written.as_text()),
+                "prune" => {
+                    let flag = written.as_text().and_then(|text| Form::Flag.parse(&text));
+                    self.read.prune = self.checked(line, name, flag) == Some(Value::Flag(true));
+                }
+                "secrets" => self.secrets_of_applications(line, written),
+                "apps" => self.applications(line, "apps", item),
+                section if SECTIONS.contains(&section) => self.section(line, section, item),
+                _ => self.mistakes.note(Some(line), || {
+                    let hint = suggestion(name, TOP.into_iter().chain(SECTIONS));
+                    format!("unknown key {name:?}; {hint}")
+                }),
+            }
+        }
+        if self.read.prune && self.read.cluster.is_none() {
+            let line = table.iter().find(|(key, _)| key.get_ref() == "prune");
+            let line = line.map(|(key, _)| self.line(key.span().start));
+            self.mistakes.note(line, || {
+                "prune needs the name of the cluster: add cluster = \"NAME\"".to_owned()
+            });
+        }
+    }
+
+    fn section(&mut self, line: usize, section: &str, item: Item<'a>) {
+        for (line, name, item) in self.table(line, section, item) {
+            let checked = if ["types", "alerts"].contains(&section) {
+                check_key_name(name)
+            } else {
+                check_name(name)
+            };
+            if self.name(line, name, checked) {
+                let object = format!("{section}/{name}");
+                self.read.add(&object);
+                let place = Place {
+                    object: &object,
+                    above: &object,
+                    fields: section,
+                };
+                self.settings(line, place, item);
+            }
+        }
+    }
+
+    fn name(&mut self, line: usize, name: &str, checked: Result<(), String>) -> bool {
+        let checked = checked.map_err(|why| format!("{name:?} {why}"));
+        self.checked(line, "the name", checked).is_some()
+    }
+
+    fn settings(&mut self, line: usize, place: Place<'_>, item: Item<'a>) {
+        let Place { above, fields, .. } = place;
+        self.read.lines.insert(above.to_owned(), line);
+        let entries = self.table(line, above, item);
+        let needed = match fields {
+            "resources" => Some("kind"),
+            "networks" => Some("prefix"),
+            _ => None,
+        };
+        if let Some(needed) = needed
+            && item.get_ref().is_table()
+            && !entries.iter().any(|(_, name, _)| *name == needed)
+        {
+            self.mistakes
+                .note(Some(line), || format!("{} has no {needed}", dotted(above)));
+        }
+        for (line, name, item) in entries {
+            if let Some(field) = keys_of(fields).find(|field| field.name == name) {
+                let value = Written::new(self.text, item).as_field(field);
+                if let Some(value) = self.checked(line, name, value) {
+                    self.set(line, place.object, format!("{above}/{name}"), value);
+                }
+                continue;
+            }
+            match name {
+                _ if !tables_in(fields).contains(&name) => self.unknown(line, place, name, item),
+                "resources" => self.resources(line, place, item),
+                "parameters" => self.parameters(line, place, item),
+                _ => self.secrets(line, place, item),
+            }
+        }
+    }
+
+    fn unknown(&mut self, line: usize, place: Place<'_>, name: &str, item: Item<'a>) {
+        let Place { above, fields, .. } = place;
+        self.mistakes.note(Some(line), || {
+            let known = keys_of(fields).map(|field| field.name);
+            let known = known.chain(tables_in(fields).iter().copied());
+            let is_near = nearest(name, known.clone()).is_some();
+            let hint = if fields_of(fields).iter().any(|field| field.name == name) {
+                "that is state, which a file does not set".to_owned()
+            } else if TOP.contains(&name) && !is_near {
+                "it belongs above the first table of the file".to_owned()
+            } else if !is_near && item.get_ref().is_table() {
+                let hint = suggestion(name, known);
+                format!("{hint}; a name with a dot in it needs quotes")
+            } else if !is_near && tables_in(fields).contains(&"parameters") {
+                format!("a parameter is written parameters.{name}")
+            } else {
+                suggestion(name, known)
+            };
+            format!("unknown key {name:?} in {}; {hint}", dotted(above))
+        });
+    }
+
+    fn resources(&mut self, line: usize, group: Place<'_>, item: Item<'a>) {
+        let all = format!("{}/resources", group.above);
+        for (line, name, item) in self.table(line, &all, item) {
+            if self.name(line, name, check_name(name)) {
+                let place = Place {
+                    object: group.object,
+                    above: &format!("{all}/{name}"),
+                    fields: "resources",
+                };
+                self.settings(line, place, item);
+            }
+        }
+    }
+
+    fn parameters(&mut self, line: usize, place: Place<'_>, item: Item<'a>) {
+        let all = format!("{}/parameters", place.above);
+        for (line, name, item) in self.table(line, &all, item) {
+            if !self.name(line, name, check_key_name(name)) {
+                continue;
+            }
+            let key = format!("{all}/{name}");
+            let written = Written::new(self.text, item);
+            let text = match written.value.as_bool() {
+                // The only parameter of a built-in type that is a flag.
+                Some(flag) if name == "notify" => Ok(Value::Flag(flag).to_string()),
+                Some(_) | None => written.as_text(),
+            };
+            let value = text.map(Value::Text).and_then(|value| {
+                form_of(&key).map_or(Ok(()), |field| field.form.check(&value))?;
+                Ok(value)
+            });
+            if let Some(value) = self.checked(line, name, value) {
+                self.set(line, place.object, key, value);
+            }
+        }
+    }
+
+    fn secrets(&mut self, line: usize, place: Place<'_>, item: Item<'a>) {
+        let names = Written::new(self.text, item).as_list();
+        for name in self.checked(line, "secrets", names).unwrap_or_default() {
+            if self.name(line, &name, check_key_name(&name)) {
+                let key = format!("{}/parameters/{name}", place.above);
+                self.read.add(place.object).secrets.insert(key);
+            }
+        }
+    }
+
+    fn secrets_of_applications(&mut self, line: usize, written: Written<'a>) {
+        for key in self
+            .checked(line, "secrets", written.as_list())
+            .unwrap_or_default()
+        {
+            if key.starts_with("apps/") && key.parse::<Key>().is_ok() {
+                self.read.add(&key).secrets.insert(key.clone());
+            } else {
+                self.mistakes.note(Some(line), || {
+                    format!("secrets has {key:?}, and can have keys below apps/ here")
+                });
+            }
+        }
+    }
+
+    /// Both `"shop/limit" = 1` and `shop.limit = 1` are the key `apps/shop/limit`.
+    fn applications(&mut self, line: usize, above: &str, item: Item<'a>) {
+        for (line, name, item) in self.table(line, above, item) {
+            let key = format!("{above}/{name}");
+            let parsed = key.parse::<Key>().map(drop);
+            if !self.name(
+                line,
+                name,
+                parsed.map_err(|why| format!("is no key: {why}")),
+            ) {
+                continue;
+            }
+            if item.get_ref().is_table() {
+                self.applications(line, &key, item);
+                continue;
+            }
+            let text = match self.read.lines.get(&key) {
+                Some(first) => Err(format!("is set in line {first} as well")),
+                None => Written::new(self.text, item).as_text(),
+            };
+            if let Some(text) = self.checked(line, &key, text) {
+                self.set(line, &key, key.clone(), Value::Text(text));
+            }
+        }
+    }
+
+    fn set(&mut self, line: usize, object: &str, key: String, value: Value) {
+        self.read.lines.insert(key.clone(), line);
+        self.read.add(object).values.insert(key, value);
+    }
+}
+
+/// The keys of an object that are no fields.
+fn tables_in(fields: &str) -> &'static [&'static str] {
+    match fields {
+        "groups" => &["resources"],
+        "resources" | "alerts" => &["parameters", "secrets"],
+        _ => &[],
+    }
+}
+
+fn check_key_name(name: &str) -> Result<(), String> {
+    Key::check_name(name).map_err(|why| format!("is not possible: {why}"))
+}
+
+fn dotted(key: &str) -> String {
+    format!("[{}]", key.replace('/', "."))
+}

@@ -1,0 +1,292 @@
+//! Cuts what a file changes into transactions.
+//!
+//! Most files need one. Running groups that are removed get a step of their own before the rest, because a new group may use their
+//! disks. A change that exceeds one transaction is cut so that every step leaves a valid cluster: a group comes after those that it
+//! waits for, and keeps apart from another one from the step that creates that.
+
+use super::Object;
+use super::outlook::Outlook;
+use super::wishes::Wishes;
+use crate::kinds::handed_on::is_known_there;
+use crate::service::requests::{ApplyStep, PlannedValue, Revised};
+use quorum_core::change::{Change, Revision, Verb, code, configured, digest};
+use quorum_core::database::{Database, Effect, Refusal, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A step ends at this size, which leaves room for its encoding in [`Change::BYTES_MAX`].
+const STEP_BYTES: usize = 96 * 1024;
+
+/// A step ends at this many keys: the owner judges it on the thread that also keeps the leases.
+const STEP_KEYS: usize = 1024;
+
+/// The nodes answer questions about at most this many resources at once.
+const STEP_LOOKS: usize = 64;
+
+type Changes = BTreeMap<String, Option<PlannedValue>>;
+
+/// The steps, and all their effects in order.
+pub(super) fn cut(
+    outlook: &Outlook<'_>,
+    wishes: &Wishes,
+) -> Result<(Vec<ApplyStep>, Vec<Effect>), Refusal> {
+    let mut cutter = Cutter {
+        outlook,
+        wishes,
+        database: outlook.database.picture(),
+        batch: Vec::new(),
+        weight: Weight::default(),
+        unfinished: Vec::new(),
+        steps: Vec::new(),
+        effects: Vec::new(),
+    };
+    let runs = |key: &&String| {
+        let group = key.strip_prefix("groups/");
+        let group = group.and_then(|name| outlook.database.views().groups.get(name));
+        group.is_some_and(|group| group.assignment.is_some())
+    };
+    let (running, others): (Vec<&String>, Vec<&String>) = wishes.removed.iter().partition(runs);
+    for object in running {
+        cutter.add(object)?;
+    }
+    cutter.end_step()?;
+    let changed = wishes.changed.keys();
+    let settings = changed.filter(|key| !key.starts_with("groups/"));
+    let others = others.into_iter().chain(settings).map(String::as_str);
+    for object in others.chain(groups_in_order(wishes, outlook.database)) {
+        cutter.add(object)?;
+    }
+    cutter.end_step()?;
+    if cutter.database.bytes() > Database::BYTES_MAX.max(outlook.database.bytes()) {
+        let text = format!(
+            "the database would have more than {} bytes",
+            Database::BYTES_MAX
+        );
+        let code = code::REFUSED;
+        return Err(Refusal { code, text });
+    }
+    Ok((cutter.steps, cutter.effects))
+}
+
+/// The change that a step asks for.
+#[must_use]
+pub fn verb_of(step: ApplyStep) -> Verb {
+    let value = |value| match value {
+        PlannedValue::Text(text) => Value::Text(text),
+        PlannedValue::Number(number) => Value::Number(number),
+        PlannedValue::Flag(flag) => Value::Flag(flag),
+        PlannedValue::List(texts) => Value::List(texts),
+    };
+    let revisions = step.objects.into_iter().map(|one| Revision {
+        object: one.object,
+        seen: one.seen,
+        changes: (one.changes.into_iter())
+            .map(|(key, new)| (key, new.map(value)))
+            .collect(),
+    });
+    Verb::Configure {
+        revisions: revisions.collect(),
+        awaited: step.awaited,
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Weight {
+    bytes: usize,
+    keys: usize,
+    looks: usize,
+}
+
+struct Cutter<'a> {
+    outlook: &'a Outlook<'a>,
+    wishes: &'a Wishes,
+    /// The database after the steps so far.
+    database: Database,
+    /// The objects of the next step.
+    batch: Vec<&'a str>,
+    weight: Weight,
+    /// Groups that are to keep apart from one that a later step creates.
+    unfinished: Vec<&'a str>,
+    steps: Vec<ApplyStep>,
+    effects: Vec<Effect>,
+}
+
+impl<'a> Cutter<'a> {
+    fn add(&mut self, object: &'a str) -> Result<(), Refusal> {
+        let more = self.weight_of(object);
+        let Weight { bytes, keys, looks } = self.weight;
+        if bytes + more.bytes > STEP_BYTES
+            || keys + more.keys > STEP_KEYS
+            || looks + more.looks > STEP_LOOKS
+        {
+            self.end_step()?;
+        }
+        self.batch.push(object);
+        self.weight.bytes += more.bytes;
+        self.weight.keys += more.keys;
+        self.weight.looks += more.looks;
+        Ok(())
+    }
+
+    fn weight_of(&self, object: &str) -> Weight {
+        let Some(wish) = self.wishes.changed.get(object) else {
+            // The removal of a running group writes two keys.
+            return Weight {
+                bytes: 3 * object.len() + 48,
+                keys: 2,
+                looks: 0,
+            };
+        };
+        let changes = changes(&self.database, object, wish);
+        let bytes = changes.keys().map(|key| {
+            let value = wish.values.get(key);
+            key.len() + value.map_or(0, Value::bytes) + 16
+        });
+        let group = object.strip_prefix("groups/");
+        let group = group.and_then(|name| self.outlook.database.views().groups.get(name));
+        let looks = wish.resources(object).filter(|name| {
+            let above = format!("{object}/resources/{name}");
+            let kind = wish.values.get(&format!("{above}/kind"));
+            let kind = kind.and_then(Value::text).unwrap_or_default();
+            let parameters = wish.parameters(&above);
+            let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_string()));
+            let parameters: BTreeMap<String, String> = parameters.collect();
+            let known = group.and_then(|group| group.resources.get(*name));
+            let is_same = known.is_some_and(|one| one.kind == kind && one.parameters == parameters);
+            !is_same && (group.is_some() || kind == "unit" || is_known_there(kind, &parameters))
+        });
+        Weight {
+            bytes: object.len() + bytes.sum::<usize>(),
+            keys: changes.len(),
+            looks: looks.count(),
+        }
+    }
+
+    fn end_step(&mut self) -> Result<(), Refusal> {
+        let mut batch = std::mem::take(&mut self.batch);
+        self.weight = Weight::default();
+        if batch.is_empty() {
+            return Ok(());
+        }
+        batch.append(&mut self.unfinished);
+        let created: BTreeSet<&str> = batch.iter().copied().collect();
+        let mut step = ApplyStep {
+            awaited: self.wishes.invite.clone(),
+            ..ApplyStep::default()
+        };
+        for object in batch {
+            let changes = match self.wishes.changed.get(object) {
+                Some(wish) => self.possible_changes(object, wish, &created),
+                None => {
+                    let group = object.strip_prefix("groups/");
+                    step.removes.extend(group.map(str::to_owned));
+                    Changes::from([(object.to_owned(), None)])
+                }
+            };
+            if !changes.is_empty() {
+                step.objects.push(Revised {
+                    object: object.to_owned(),
+                    seen: digest(&self.database, object),
+                    changes,
+                });
+            }
+        }
+        if step.objects.is_empty() {
+            return Ok(());
+        }
+        let change = Change::from(verb_of(step.clone()));
+        if change.to_bytes().len() > Change::BYTES_MAX {
+            let object = &step.objects[0].object;
+            let text = format!("{object} changes too much at once: apply it in several parts");
+            let code = code::USAGE;
+            return Err(Refusal { code, text });
+        }
+        let effects = self.outlook.judge(&change, &self.database)?;
+        let gone = step.removes.iter();
+        let gone = gone.filter_map(|group| format!("groups/{group}").parse().ok());
+        let gone: Vec<Effect> = gone.map(Effect::Delete).collect();
+        self.database = self.database.with(&effects).with(&gone);
+        self.effects.extend(effects);
+        self.steps.push(step);
+        Ok(())
+    }
+
+    /// The changes of an object, except that it names no group in `apart` that does not exist after this step.
+    fn possible_changes(
+        &mut self,
+        object: &'a str,
+        wish: &Object,
+        step: &BTreeSet<&str>,
+    ) -> Changes {
+        let key = format!("{object}/apart");
+        let groups = &self.database.views().groups;
+        let exists = |name: &&String| {
+            groups.contains_key(*name) || step.contains(format!("groups/{name}").as_str())
+        };
+        let possible: Vec<String> = wish.list(&key).iter().filter(exists).cloned().collect();
+        if possible.len() == wish.list(&key).len() {
+            return changes(&self.database, object, wish);
+        }
+        self.unfinished.push(object);
+        let mut wish = wish.clone();
+        wish.values.insert(key, Value::List(possible));
+        changes(&self.database, object, &wish)
+    }
+}
+
+/// What makes an object of the database equal to this one.
+fn changes(database: &Database, object: &str, wish: &Object) -> Changes {
+    let mut changes = Changes::new();
+    let resources: BTreeSet<&str> = wish.resources(object).collect();
+    let above = format!("{object}/resources/");
+    for (key, _) in configured(database, object) {
+        let key = key.as_str();
+        let resource = key
+            .strip_prefix(&above)
+            .and_then(|rest| rest.split('/').next());
+        if let Some(gone) = resource.filter(|name| !resources.contains(name)) {
+            changes.insert(format!("{above}{gone}"), None);
+        } else if !wish.values.contains_key(key) {
+            changes.insert(key.to_owned(), None);
+        }
+    }
+    for (key, value) in &wish.values {
+        if database.get(key) != Some(value) {
+            changes.insert(key.clone(), Some(planned(value)));
+        }
+    }
+    changes
+}
+
+fn planned(value: &Value) -> PlannedValue {
+    let list = || Some(PlannedValue::List(value.list()?.to_vec()));
+    let flag = || value.flag().map(PlannedValue::Flag);
+    let number = value.number().map(PlannedValue::Number);
+    let other = number.or_else(flag).or_else(list);
+    other.unwrap_or_else(|| PlannedValue::Text(value.to_string()))
+}
+
+/// The keys of the groups that change, each after those that it is to wait for. The owner refuses a circle, in any order.
+fn groups_in_order<'a>(wishes: &'a Wishes, database: &Database) -> Vec<&'a str> {
+    let waits_for = |name: &str| match wishes.changed.get(&format!("groups/{name}")) {
+        Some(wish) => wish.list(&format!("groups/{name}/after")).to_vec(),
+        None => {
+            let group = database.views().groups.get(name);
+            group.map(|group| group.after.clone()).unwrap_or_default()
+        }
+    };
+    let (mut ordered, mut visited) = (Vec::new(), BTreeSet::new());
+    let changed = wishes.changed.keys().rev();
+    let changed = changed.filter_map(|key| key.strip_prefix("groups/"));
+    let mut open: Vec<(String, bool)> = changed.map(|name| (name.to_owned(), false)).collect();
+    while let Some((name, is_due)) = open.pop() {
+        if is_due {
+            let changed = wishes.changed.get_key_value(&format!("groups/{name}"));
+            ordered.extend(changed.map(|(key, _)| key.as_str()));
+        } else if visited.insert(name.clone()) {
+            let before = waits_for(&name);
+            open.push((name, true));
+            open.extend(before.into_iter().map(|name| (name, false)));
+        }
+    }
+    ordered
+}

@@ -1,0 +1,91 @@
+//! A value of TOML as the value of a field.
+
+use quorum_core::database::Value;
+use quorum_core::views::{Field, Form};
+use toml::de::DeValue;
+
+/// A value, and the text of the file that it was read from.
+#[derive(Clone, Copy)]
+pub(super) struct Written<'a> {
+    pub(super) value: &'a DeValue<'a>,
+    pub(super) file: &'a str,
+    pub(super) text: &'a str,
+}
+
+impl<'a> Written<'a> {
+    pub(super) fn new(file: &'a str, value: &'a toml::Spanned<DeValue<'a>>) -> Self {
+        Self {
+            value: value.get_ref(),
+            file,
+            text: file.get(value.span()).unwrap_or_default(),
+        }
+    }
+
+    /// As a text. A number or a flag stays as it was written: `1.10` is not `1.1`.
+    pub(super) fn as_text(self) -> Result<String, String> {
+        if self.text.contains(char::REPLACEMENT_CHARACTER) {
+            return Err("has a character that is not UTF-8: save the file as UTF-8".to_owned());
+        }
+        match self.value {
+            DeValue::String(text) => Ok(text.to_string()),
+            DeValue::Integer(_)
+            | DeValue::Float(_)
+            | DeValue::Boolean(_)
+            | DeValue::Datetime(_) => Ok(self.text.to_owned()),
+            DeValue::Array(_) => Err("is a list, and must be a single value".to_owned()),
+            DeValue::Table(_) => Err(
+                "is a table, and must be a single value; a name with a dot in it needs quotes"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    /// As a list of texts. A single value is a list of one.
+    pub(super) fn as_list(self) -> Result<Vec<String>, String> {
+        let Some(all) = self.value.as_array() else {
+            return self.as_text().map(|text| vec![text]);
+        };
+        let all = all.iter().map(|one| Self::new(self.file, one).as_text());
+        all.map(|text| text.map_err(|why| format!("has an entry that {why}")))
+            .collect()
+    }
+
+    /// As the value of this field. A text is read as on the command line.
+    pub(super) fn as_field(self, field: &Field) -> Result<Value, String> {
+        let value = if self.value.is_array() {
+            Value::List(self.as_list()?)
+        } else if let (Some(number), Form::Number(..)) = (self.value.as_integer(), field.form) {
+            let number = i64::from_str_radix(number.as_str(), number.radix());
+            Value::Number(number.map_err(|_| "is too large")?)
+        } else {
+            let text = self.as_text()?;
+            return field.form.parse(&time(field, &text).unwrap_or(text));
+        };
+        field.form.check(&value)?;
+        Ok(value)
+    }
+}
+
+/// A duration with a unit, or hours without their minutes, in the form that the database has.
+fn time(field: &Field, typed: &str) -> Option<String> {
+    if field.form == Form::Failback {
+        let time = |text: &str| {
+            let (hour, minute) = text.trim().split_once(':').unwrap_or((text.trim(), "0"));
+            let (hour, minute): (u8, u8) = (hour.parse().ok()?, minute.parse().ok()?);
+            Some(format!("{hour:02}:{minute:02}"))
+        };
+        let (from, until) = typed.split_once('-')?;
+        return Some(format!("{}-{}", time(from)?, time(until)?));
+    }
+    let digits = typed.bytes().take_while(u8::is_ascii_digit).count();
+    let (number, unit) = typed.split_at(digits);
+    let unit: u64 = match unit.trim() {
+        "s" => 1,
+        "m" | "min" => 60,
+        "h" => 3600,
+        "d" => 86_400,
+        _ => return None,
+    };
+    let seconds = number.parse::<u64>().ok()?.checked_mul(unit)?;
+    field.name.ends_with("_s").then(|| seconds.to_string())
+}

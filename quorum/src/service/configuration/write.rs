@@ -1,0 +1,132 @@
+//! A configuration as the text of a file. Equal configurations give equal texts, so that a diff shows only what has changed.
+
+use super::{Configuration, Object, SECTIONS, keys_of};
+use quorum_core::database::Value;
+use std::fmt::{self, Display, Formatter, Write};
+
+impl Display for Configuration {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if let Some(cluster) = &self.cluster {
+            writeln!(f, "cluster = {}", Text(cluster))?;
+        }
+        if self.prune {
+            writeln!(
+                f,
+                "prune = true # `qctl config apply` removes what this file does not list"
+            )?;
+        }
+        let apps = || self.section("apps");
+        let hidden = apps().filter(|(_, one)| !one.secrets.is_empty());
+        secrets(f, hidden.map(|(key, _)| format!("apps/{key}")))?;
+        for section in SECTIONS {
+            for (name, object) in self.section(section) {
+                let above = format!("{section}/{name}");
+                writeln!(f, "\n[{section}.{}]", Name(name))?;
+                settings(f, object, &above, section)?;
+                for resource in object.resources(&above) {
+                    let (group, table) = (Name(name), Name(resource));
+                    writeln!(f, "\n[groups.{group}.resources.{table}]")?;
+                    let above = format!("{above}/resources/{resource}");
+                    settings(f, object, &above, "resources")?;
+                }
+            }
+        }
+        let values = apps().filter_map(|(key, one)| Some((key, one.values.values().next()?)));
+        for (at, (key, value)) in values.enumerate() {
+            if at == 0 {
+                writeln!(f, "\n[apps]")?;
+            }
+            writeln!(f, "{} = {}", Name(key), Text(&value.to_string()))?;
+        }
+        Ok(())
+    }
+}
+
+fn settings(f: &mut Formatter<'_>, object: &Object, above: &str, fields: &str) -> fmt::Result {
+    for field in keys_of(fields) {
+        if let Some(value) = object.values.get(&format!("{above}/{}", field.name)) {
+            writeln!(f, "{} = {}", field.name, Literal(value))?;
+        }
+    }
+    for (name, value) in object.parameters(above) {
+        writeln!(f, "parameters.{} = {}", Name(name), Literal(value))?;
+    }
+    let parameters = format!("{above}/parameters/");
+    let hidden = object.secrets.iter();
+    let hidden = hidden.filter_map(|key| key.strip_prefix(&parameters));
+    secrets(f, hidden.map(str::to_owned))
+}
+
+fn secrets(f: &mut Formatter<'_>, names: impl Iterator<Item = String>) -> fmt::Result {
+    let names: Vec<String> = names.collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    writeln!(f, "secrets = {}", Literal(&Value::List(names)))
+}
+
+/// A key of TOML, in quotes where it needs them.
+struct Name<'a>(&'a str);
+
+impl Display for Name<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+        if self.0.bytes().all(is_bare) {
+            f.write_str(self.0)
+        } else {
+            Text(self.0).fmt(f)
+        }
+    }
+}
+
+/// A string of TOML on one line.
+struct Text<'a>(&'a str);
+
+impl Display for Text<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        // The reader takes a replacement character in the file for a sign of a wrong encoding.
+        let is_odd = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
+        let text = self.0;
+        if !text.contains(is_odd) {
+            if !text.contains(['"', '\\']) {
+                return write!(f, "\"{text}\"");
+            }
+            if !text.contains('\'') {
+                return write!(f, "'{text}'");
+            }
+        }
+        f.write_char('"')?;
+        for c in text.chars() {
+            match c {
+                '"' | '\\' => write!(f, "\\{c}")?,
+                '\n' => f.write_str("\\n")?,
+                '\t' => f.write_str("\\t")?,
+                c if is_odd(c) => write!(f, "\\u{:04X}", u32::from(c))?,
+                c => f.write_char(c)?,
+            }
+        }
+        f.write_char('"')
+    }
+}
+
+/// A value of TOML.
+struct Literal<'a>(&'a Value);
+
+impl Display for Literal<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if let Some(flag) = self.0.flag() {
+            return write!(f, "{flag}");
+        }
+        if let Some(number) = self.0.number() {
+            return write!(f, "{number}");
+        }
+        let Some(list) = self.0.list() else {
+            return Text(self.0.text().unwrap_or_default()).fmt(f);
+        };
+        f.write_char('[')?;
+        for (at, text) in list.iter().enumerate() {
+            write!(f, "{}{}", if at == 0 { "" } else { ", " }, Text(text))?;
+        }
+        f.write_char(']')
+    }
+}

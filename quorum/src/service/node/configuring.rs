@@ -1,0 +1,55 @@
+//! Exports the configuration, and plans a file. Both work on a picture of the node, off its thread.
+
+use super::{Service, clock};
+use crate::service::admin::{Ask, Problem};
+use crate::service::configuration::{Configuration, Outlook};
+use crate::service::requests::{ConfigFile, PlanConfig};
+use quorum_core::membership::Role;
+use quorum_core::node::{Node, Now};
+use serde::Serialize;
+
+impl Service {
+    pub(super) fn export_config(&self, ask: Ask) {
+        let database = self.node.copy().database().picture();
+        ask.reply.look(move || ConfigFile {
+            position: database.position().to_string(),
+            file: Configuration::of(&database).to_string(),
+        });
+    }
+
+    pub(super) fn plan_config(&self, ask: Ask) {
+        let (node, now) = (self.node.picture(), clock());
+        aside(ask, move |ask| {
+            let PlanConfig { file, name } = ask.read()?;
+            let (outlook, stale) = outlook(&node, now);
+            let plan = Configuration::read(&file).and_then(|file| outlook.plan_file(&file));
+            let mut plan = plan.map_err(|mistakes| mistakes.problem(&name))?;
+            plan.plan.remarks.extend(stale);
+            Ok(plan)
+        });
+    }
+}
+
+/// What plans on this node are made from, and a warning if that may be out of date.
+pub(super) fn outlook(node: &Node, now: Now) -> (Outlook<'_>, Option<String>) {
+    let is_alone = matches!(node.role(now.at), Role::Orphan | Role::Seeking);
+    let stale = "this node has no contact with an owner of the quorum disk, so its copy of the configuration may be out of date";
+    let outlook = Outlook::new(node.copy().database(), node.seen(now.at), now.clock);
+    (outlook, is_alone.then(|| stale.to_owned()))
+}
+
+/// Answers from a thread of its own, which also reads the body of the request. Only operators get here, with one request for each
+/// connection.
+pub(super) fn aside<T: Serialize + Send + 'static>(
+    ask: Ask,
+    find: impl FnOnce(&Ask) -> Result<T, Problem> + Send + 'static,
+) {
+    let answer = move || match find(&ask) {
+        Ok(found) => ask.reply.look(move || found),
+        Err(problem) => ask.reply.fail(problem),
+    };
+    // Without a thread the request is dropped, and its sender is told that there is no answer.
+    let _begun = std::thread::Builder::new()
+        .name("plan".into())
+        .spawn(answer);
+}
