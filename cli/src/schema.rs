@@ -66,6 +66,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     schema!("log-salvage"),
     schema!("log-show"),
     schema!("log-verify"),
+    schema!("pacemaker-import"),
     schema!("sim-arbitration"),
     schema!("sim-cluster"),
     schema!("sim-growth"),

@@ -12,9 +12,11 @@
 //! | [`fence`] | what the fence agent does to one disk, and reads back |
 //! | [`note`] | which disks this node was let onto: how one that is cut off knows it |
 //! | [`quorum_disk`] | the resource agent |
+//! | [`import`] | a CIB as a configuration file |
 //! | [`metadata`] | what the agents say about themselves |
 
 mod fence;
+mod import;
 mod metadata;
 mod note;
 mod parameters;
@@ -50,6 +52,8 @@ enum Verb {
     QuorumDisk(quorum_disk::Args),
     /// Be a test of watchdog(8): is this node cut off from a disk?
     Check(note::Args),
+    /// Translate a CIB into a file for `qctl config apply`
+    Import(import::Args),
 }
 
 impl Args {
@@ -59,6 +63,7 @@ impl Args {
             Verb::Fence(args) => fence::run(args, context),
             Verb::QuorumDisk(args) => args.run(context),
             Verb::Check(args) => args.run(context),
+            Verb::Import(args) => args.run(context),
         }
     }
 }

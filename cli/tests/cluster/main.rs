@@ -16,6 +16,7 @@ mod disk_sets;
 mod failing;
 #[path = "../common/folder.rs"]
 mod folder;
+mod importing;
 mod kinds;
 mod leaving;
 mod library;

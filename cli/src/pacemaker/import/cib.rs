@@ -1,0 +1,231 @@
+//! The XML of a CIB: its sections, references between elements, sets of attributes, scores and times.
+
+use roxmltree::{Document, Node, ParsingOptions};
+use std::collections::BTreeMap;
+
+/// What Pacemaker counts as `INFINITY`.
+pub(super) const INFINITY: i64 = 1_000_000;
+
+/// No CIB nests its elements deeper, and the parser needs stack for each level.
+const DEPTH_MAX: usize = 64;
+
+/// No CIB has more elements and texts.
+const NODES_MAX: u32 = 4_000_000;
+
+/// An element reads at most this many attributes, however often its sets refer to others.
+const PAIRS_MAX: usize = 1024;
+
+pub(super) type Element<'a> = Node<'a, 'a>;
+
+/// Names with their values.
+pub(super) type Pairs<'a> = BTreeMap<&'a str, &'a str>;
+
+pub(super) fn parse(text: &str) -> Result<Document<'_>, String> {
+    if depth(text) > DEPTH_MAX {
+        return Err(format!("it nests more than {DEPTH_MAX} elements"));
+    }
+    let options = ParsingOptions {
+        nodes_limit: NODES_MAX,
+        ..ParsingOptions::default()
+    };
+    Document::parse_with_options(text.trim_start(), options).map_err(|why| why.to_string())
+}
+
+/// How deep the elements nest, at least as far as the text is well-formed.
+fn depth(text: &str) -> usize {
+    let (mut depth, mut deepest, mut rest) = (0_usize, 0, text);
+    while let Some((_, tag)) = rest.split_once('<') {
+        let skipped = [("!--", "-->"), ("![CDATA[", "]]>"), ("?", "?>")];
+        if let Some((_, end)) = skipped.iter().find(|(begin, _)| tag.starts_with(begin)) {
+            rest = tag.split_once(end).map_or("", |(_, rest)| rest);
+            continue;
+        }
+        let mut quote = None;
+        let end = tag.find(|c| {
+            match (quote, c) {
+                (None, '"' | '\'') => quote = Some(c),
+                (Some(open), _) if open == c => quote = None,
+                _ => {}
+            }
+            quote.is_none() && c == '>'
+        });
+        let (tag, after) = tag.split_at(end.unwrap_or(tag.len()));
+        if tag.starts_with('/') {
+            depth = depth.saturating_sub(1);
+        } else if !tag.ends_with('/') {
+            depth += 1;
+        }
+        (deepest, rest) = (deepest.max(depth), after);
+    }
+    deepest
+}
+
+/// The configuration of a CIB.
+pub(super) struct Cib<'a> {
+    /// The elements right below `configuration`.
+    pub(super) sections: Vec<Element<'a>>,
+    ids: BTreeMap<&'a str, Element<'a>>,
+}
+
+/// What the sets of attributes of an element say.
+#[derive(Default)]
+pub(super) struct Attributes<'a> {
+    pub(super) pairs: Pairs<'a>,
+    /// The ids of the sets that could not be read: they depend on a rule, or refer to nothing.
+    pub(super) unread: Vec<&'a str>,
+}
+
+impl<'a> Cib<'a> {
+    /// A whole CIB, its `configuration`, or its `resources` alone.
+    pub(super) fn of(document: &'a Document<'a>) -> Result<Self, String> {
+        let root = document.root_element();
+        let sections: Vec<Element<'a>> = match name(root) {
+            "cib" => {
+                let configuration = named(root, "configuration").next();
+                children(configuration.ok_or("it has no <configuration>")?).collect()
+            }
+            "configuration" => children(root).collect(),
+            "resources" => vec![root],
+            other => return Err(format!("it begins with <{other}>, and not with <cib>")),
+        };
+        let all = sections.iter().flat_map(Node::descendants);
+        let all = all.filter(|one| !["resource_ref", "obj_ref", "node"].contains(&name(*one)));
+        let ids = all.filter_map(|one| Some((one.attribute("id")?, one)));
+        Ok(Self {
+            ids: ids.collect(),
+            sections,
+        })
+    }
+
+    pub(super) fn section(&self, section: &str) -> Option<Element<'a>> {
+        self.sections
+            .iter()
+            .copied()
+            .find(|one| name(*one) == section)
+    }
+
+    /// The elements in a section.
+    pub(super) fn all_in(&self, section: &str) -> impl Iterator<Item = Element<'a>> + use<'a> {
+        self.section(section).into_iter().flat_map(children)
+    }
+
+    pub(super) fn get(&self, id: &str) -> Option<Element<'a>> {
+        self.ids.get(id).copied()
+    }
+
+    /// The element itself, or the one that it refers to.
+    pub(super) fn resolved(&self, element: Element<'a>) -> Option<Element<'a>> {
+        element
+            .attribute("id-ref")
+            .map_or(Some(element), |id| self.get(id))
+    }
+
+    /// The attributes in the sets with this name. A set with a higher score wins, and then an earlier one.
+    pub(super) fn attributes(&self, of: Option<Element<'a>>, sets: &str) -> Attributes<'a> {
+        let mut found = Attributes::default();
+        let mut readable = Vec::new();
+        for set in of.into_iter().flat_map(|of| named(of, sets)) {
+            match self.resolved(set) {
+                Some(set) if readable.len() < PAIRS_MAX => readable.push(set),
+                Some(_) | None => found.unread.push(id(set)),
+            }
+        }
+        readable.sort_by_key(|set| -set.attribute("score").and_then(score).unwrap_or(0));
+        let mut left = PAIRS_MAX;
+        for set in readable {
+            // Old versions have one more element around the pairs.
+            let all = set.descendants().take(4 * left + 1);
+            let all: Vec<Element<'a>> = all.collect();
+            if all.len() > 4 * left || all.iter().any(|one| name(*one) == "rule") {
+                found.unread.push(id(set));
+                left = left.saturating_sub(all.len() / 4);
+                continue;
+            }
+            for pair in all.into_iter().filter(|one| name(*one) == "nvpair") {
+                left = left.saturating_sub(1);
+                let read = self.resolved(pair).and_then(|source| {
+                    let name = pair
+                        .attribute("name")
+                        .or_else(|| source.attribute("name"))?;
+                    Some((name, source.attribute("value")))
+                });
+                match read {
+                    Some((name, Some(value))) => {
+                        found.pairs.entry(name).or_insert(value);
+                    }
+                    Some((_, None)) => {}
+                    None => found.unread.push(id(pair)),
+                }
+            }
+        }
+        found
+    }
+
+    /// The ids that a reference to a resource stands for: its own, or those of a tag.
+    pub(super) fn referred(&self, reference: &'a str) -> Vec<&'a str> {
+        match self.get(reference).filter(|one| name(*one) == "tag") {
+            Some(tag) => children(tag).map(id).take(PAIRS_MAX).collect(),
+            None => vec![reference],
+        }
+    }
+}
+
+pub(super) fn name<'a>(element: Element<'a>) -> &'a str {
+    element.tag_name().name()
+}
+
+/// What messages call an element.
+pub(super) fn id(element: Element<'_>) -> &str {
+    let id = element
+        .attribute("id")
+        .or_else(|| element.attribute("id-ref"));
+    id.unwrap_or_else(|| name(element))
+}
+
+pub(super) fn children(element: Element<'_>) -> impl Iterator<Item = Element<'_>> {
+    element.children().filter(Node::is_element)
+}
+
+pub(super) fn named<'a>(element: Element<'a>, wanted: &str) -> impl Iterator<Item = Element<'a>> {
+    children(element).filter(move |one| name(*one) == wanted)
+}
+
+pub(super) fn score(text: &str) -> Option<i64> {
+    match text.trim().to_ascii_uppercase().as_str() {
+        "INFINITY" | "+INFINITY" => Some(INFINITY),
+        "-INFINITY" => Some(-INFINITY),
+        number => Some(number.parse::<i64>().ok()?.clamp(-INFINITY, INFINITY)),
+    }
+}
+
+pub(super) fn flag(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "on" | "1" => Some(true),
+        "false" | "no" | "n" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// A time in whole seconds, rounded up: `20`, `20s`, `500ms`, `2min` or `PT1M30S`.
+pub(super) fn seconds(text: &str) -> Option<i64> {
+    let text = text.trim().to_ascii_lowercase();
+    let is_iso = text.starts_with("pt");
+    let (mut rest, mut ms) = (text.trim_start_matches("pt"), 0_u64);
+    loop {
+        let (number, after) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+        let letters = after.bytes().take_while(|byte| !byte.is_ascii_digit());
+        let (unit, after) = after.split_at(letters.count());
+        let unit = match unit.trim() {
+            "ms" | "msec" => 1,
+            "" | "s" | "sec" => 1000,
+            "m" | "min" => 60_000,
+            "h" | "hr" => 3_600_000,
+            _ => return None,
+        };
+        ms = ms.checked_add(number.parse::<u64>().ok()?.checked_mul(unit)?)?;
+        if after.is_empty() {
+            return ms.div_ceil(1000).try_into().ok();
+        }
+        rest = Some(after).filter(|_| is_iso)?;
+    }
+}

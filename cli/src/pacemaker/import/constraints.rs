@@ -1,0 +1,328 @@
+//! Colocation and order.
+//!
+//! A group is what moves together, so resources that must run together are merged into one group first. An order inside a group then
+//! becomes `needs`, and one between groups becomes `after`.
+
+use super::cib::{Cib, Element, INFINITY, children, flag, id, name, named, score};
+use super::draft::Draft;
+use quorum_core::views::RESOURCES_MAX;
+use std::collections::BTreeSet;
+
+/// A constraint with sets stands for at most this many pairs.
+const PAIRS_MAX: usize = 4096;
+
+/// A resource that depends on another one.
+type Pair<'a> = (&'a str, &'a str);
+
+pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
+    let all = |kind| {
+        cib.all_in("constraints")
+            .filter(move |one| name(*one) == kind)
+    };
+    let score_of = |one: Element<'_>| one.attribute("score").and_then(score).unwrap_or(0);
+    let (together, others): (Vec<_>, Vec<_>) =
+        all("rsc_colocation").partition(|one| score_of(*one) == INFINITY);
+    for colocation in together.into_iter().chain(others) {
+        let score = score_of(colocation);
+        let pairs = colocated(cib, colocation, score);
+        each(
+            cib,
+            draft,
+            colocation,
+            pairs,
+            score.abs() == INFINITY,
+            |draft, pair| colocate(draft, pair, score),
+        );
+    }
+    for order in all("rsc_order") {
+        let is_mandatory = match order.attribute("kind") {
+            Some(kind) => kind == "Mandatory",
+            None => order.attribute("score").and_then(score) != Some(0),
+        };
+        each(
+            cib,
+            draft,
+            order,
+            ordered(cib, order),
+            is_mandatory,
+            |draft, pair| self::order(draft, pair, is_mandatory),
+        );
+    }
+    let known = ["rsc_colocation", "rsc_order", "rsc_location"];
+    for other in cib
+        .all_in("constraints")
+        .filter(|one| !known.contains(&name(*one)))
+    {
+        draft.omit(id(other), format!("{} has no equivalent", name(other)));
+        dependents(cib, other)
+            .iter()
+            .for_each(|one| draft.hold_back(one));
+    }
+}
+
+/// Translates each pair. What depends on a mandatory one that fails is held back.
+fn each<'a>(
+    cib: &Cib<'a>,
+    draft: &mut Draft,
+    constraint: Element<'a>,
+    pairs: Result<Vec<Pair<'a>>, String>,
+    is_mandatory: bool,
+    translate: impl Fn(&mut Draft, Pair<'a>) -> Result<(), String>,
+) {
+    let mut failed = Vec::new();
+    match pairs {
+        Ok(pairs) => {
+            for pair in pairs {
+                if let Err(reason) = translate(draft, pair) {
+                    draft.omit(id(constraint), reason);
+                    failed.push(pair.0);
+                }
+            }
+        }
+        Err(reason) => {
+            draft.omit(id(constraint), reason);
+            failed = dependents(cib, constraint);
+        }
+    }
+    if is_mandatory {
+        failed.iter().for_each(|one| draft.hold_back(one));
+    }
+}
+
+/// The resources that a constraint restricts.
+pub(super) fn dependents<'a>(cib: &Cib<'a>, constraint: Element<'a>) -> Vec<&'a str> {
+    let own = ["rsc", "then"]
+        .into_iter()
+        .filter_map(|name| constraint.attribute(name));
+    let in_sets = named(constraint, "resource_set").flat_map(children).map(id);
+    let all = own.chain(in_sets).flat_map(|one| cib.referred(one));
+    all.take(PAIRS_MAX).collect()
+}
+
+/// The resources that an attribute of a constraint names.
+fn side<'a>(cib: &Cib<'a>, constraint: Element<'a>, name: &str) -> Vec<&'a str> {
+    let reference = constraint.attribute(name);
+    reference.map(|one| cib.referred(one)).unwrap_or_default()
+}
+
+fn members<'a>(cib: &Cib<'a>, set: Element<'a>) -> Vec<&'a str> {
+    let all = children(set).flat_map(|one| cib.referred(id(one)));
+    all.take(PAIRS_MAX).collect()
+}
+
+fn is_sequential(set: Element<'_>) -> bool {
+    set.attribute("sequential").and_then(flag) != Some(false)
+}
+
+/// Adds each of `these` as depending on each of `those`.
+fn join<'a>(pairs: &mut Vec<Pair<'a>>, these: &[&'a str], those: &[&'a str]) -> Result<(), String> {
+    if pairs.len() + these.len() * those.len() > PAIRS_MAX {
+        return Err(format!(
+            "it relates more than {PAIRS_MAX} pairs of resources"
+        ));
+    }
+    for this in these {
+        pairs.extend(those.iter().map(|that| (*this, *that)));
+    }
+    Ok(())
+}
+
+fn colocated<'a>(
+    cib: &Cib<'a>,
+    constraint: Element<'a>,
+    score: i64,
+) -> Result<Vec<Pair<'a>>, String> {
+    let roles = ["rsc-role", "with-rsc-role"].map(|name| constraint.attribute(name));
+    let of_sets = named(constraint, "resource_set").map(|set| set.attribute("role"));
+    if roles
+        .into_iter()
+        .chain(of_sets)
+        .flatten()
+        .any(|role| role != "Started")
+    {
+        return Err("it is about a role of a promotable clone".to_owned());
+    }
+    if constraint
+        .attribute("node-attribute")
+        .is_some_and(|name| name != "#uname")
+    {
+        return Err("nodes have no attributes to compare".to_owned());
+    }
+    let mut pairs = Vec::new();
+    join(
+        &mut pairs,
+        &side(cib, constraint, "rsc"),
+        &side(cib, constraint, "with-rsc"),
+    )?;
+    let mut earlier: Vec<&str> = Vec::new();
+    for set in named(constraint, "resource_set") {
+        if set.has_attribute("score") {
+            return Err("a set with a score of its own has no equivalent".to_owned());
+        }
+        let members = members(cib, set);
+        for at in (1..members.len()).filter(|_| is_sequential(set)) {
+            let from = if score < 0 { 0 } else { at - 1 };
+            join(&mut pairs, &members[at..=at], &members[from..at])?;
+        }
+        join(&mut pairs, &earlier, &members)?;
+        earlier = members;
+    }
+    Ok(pairs)
+}
+
+/// Each pair is a resource, and the one that starts before it.
+fn ordered<'a>(cib: &Cib<'a>, constraint: Element<'a>) -> Result<Vec<Pair<'a>>, String> {
+    if constraint.attribute("kind") == Some("Serialize") {
+        return Err("serialized actions have no equivalent".to_owned());
+    }
+    let first = constraint.attribute("first-action").unwrap_or("start");
+    let then = constraint.attribute("then-action").unwrap_or(first);
+    let sets = || named(constraint, "resource_set");
+    let of_sets = sets().map(|set| set.attribute("action").unwrap_or("start"));
+    let mut actions: BTreeSet<&str> = of_sets.collect();
+    if actions.is_empty() {
+        actions = [first, then].into();
+    }
+    let is_symmetrical = constraint.attribute("symmetrical").and_then(flag) != Some(false);
+    let is_reversed = match actions.into_iter().collect::<Vec<_>>()[..] {
+        ["start"] => false,
+        ["stop"] if is_symmetrical => true,
+        ref others => {
+            return Err(format!(
+                "only starts can be ordered, and it orders {}",
+                others.join(" and ")
+            ));
+        }
+    };
+    let mut all = [constraint].into_iter().chain(sets());
+    if all.any(|one| one.attribute("require-all").and_then(flag) == Some(false)) {
+        return Err("require-all=false has no equivalent".to_owned());
+    }
+    let mut pairs = Vec::new();
+    join(
+        &mut pairs,
+        &side(cib, constraint, "then"),
+        &side(cib, constraint, "first"),
+    )?;
+    let mut earlier: Vec<&str> = Vec::new();
+    for set in sets() {
+        let mut members = members(cib, set);
+        if is_sequential(set) && !members.is_empty() {
+            join(&mut pairs, &members[..1], &earlier)?;
+            for both in members.windows(2) {
+                join(&mut pairs, &both[1..], &both[..1])?;
+            }
+            members = members.split_off(members.len() - 1);
+        } else {
+            join(&mut pairs, &members, &earlier)?;
+        }
+        earlier = members;
+    }
+    if is_reversed {
+        pairs = pairs
+            .into_iter()
+            .map(|(then, first)| (first, then))
+            .collect();
+    }
+    Ok(pairs)
+}
+
+fn groups_of(draft: &Draft, (one, other): Pair<'_>) -> Result<(usize, usize), String> {
+    let group = |id| {
+        draft
+            .group_of(id)
+            .ok_or_else(|| format!("{id} is not translated"))
+    };
+    Ok((group(one)?, group(other)?))
+}
+
+fn colocate(draft: &mut Draft, pair: Pair<'_>, score: i64) -> Result<(), String> {
+    let (group, with) = groups_of(draft, pair)?;
+    let (one, other) = pair;
+    match score {
+        0.. if group == with => Ok(()),
+        0 => Ok(()),
+        INFINITY => merge(draft, group, with),
+        1.. => Err(format!(
+            "{one} only prefers to run with {other}, and groups run together always or never"
+        )),
+        _ if group == with => Err(format!(
+            "{one} and {other} are in one group, and cannot be apart"
+        )),
+        _ => {
+            draft.groups[group].apart.insert(with);
+            if score == -INFINITY {
+                return Err(format!(
+                    "apart is a preference: {one} runs with {other} when no other node is left"
+                ));
+            }
+            Ok(())
+        }
+    }
+}
+
+fn merge(draft: &mut Draft, from: usize, into: usize) -> Result<(), String> {
+    if draft.groups[from].members.len() + draft.groups[into].members.len() > RESOURCES_MAX {
+        return Err(format!("a group has at most {RESOURCES_MAX} resources"));
+    }
+    // The larger group keeps its name.
+    let is_larger = draft.groups[from].members.len() > draft.groups[into].members.len();
+    let (from, into) = if is_larger {
+        (into, from)
+    } else {
+        (from, into)
+    };
+    let merged = std::mem::take(&mut draft.groups[from]);
+    for member in &merged.members {
+        draft.members[*member].group = into;
+    }
+    draft.groups[into].members.extend(merged.members);
+    draft.groups[into].is_incomplete |= merged.is_incomplete;
+    Ok(())
+}
+
+fn order(draft: &mut Draft, pair: Pair<'_>, is_mandatory: bool) -> Result<(), String> {
+    let (group, before) = groups_of(draft, pair)?;
+    let (then, first) = pair;
+    let circle = || format!("{then} and {first} would wait for each other");
+    if group != before {
+        if reaches(before, group, |one| &draft.groups[one].after) {
+            return Err(circle());
+        }
+        draft.groups[group].after.insert(before);
+        return Ok(());
+    }
+    let (later, earlier) = (draft.ids[then].clone(), draft.ids[first].clone());
+    for later in later {
+        for earlier in earlier.iter().rev().copied() {
+            let needs = |one: usize| &draft.members[one].needs;
+            if reaches(earlier, later, needs) {
+                return Err(circle());
+            }
+            if reaches(later, earlier, needs) {
+                continue;
+            }
+            if !is_mandatory {
+                return Err(format!(
+                    "the order of {first} and {then} is optional, and needs is mandatory"
+                ));
+            }
+            draft.members[later].needs.insert(earlier);
+        }
+    }
+    Ok(())
+}
+
+/// Is there a way from one to the other?
+fn reaches<'a>(from: usize, to: usize, next: impl Fn(usize) -> &'a BTreeSet<usize>) -> bool {
+    let (mut open, mut visited) = (vec![from], BTreeSet::new());
+    while let Some(one) = open.pop() {
+        if one == to {
+            return true;
+        }
+        if visited.insert(one) {
+            open.extend(next(one));
+        }
+    }
+    false
+}

@@ -1,0 +1,199 @@
+//! The groups of an import while it is under way, and the file that they become.
+
+use super::Imported;
+use quorum::service::admin::possible_name;
+use quorum::service::configuration::Configuration;
+use quorum_core::database::Value;
+use quorum_core::views::check_name;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+
+/// A reason repeats at most this many characters of the CIB.
+const TEXT_MAX: usize = 400;
+
+/// Something of the CIB that the file does not have.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct Omission {
+    pub(super) id: String,
+    pub(super) reason: String,
+}
+
+/// A primitive as a resource.
+#[derive(Default)]
+pub(super) struct Member {
+    pub(super) id: String,
+    pub(super) name: String,
+    /// Its settings and parameters, by their keys below the resource.
+    pub(super) values: BTreeMap<String, Value>,
+    /// The members that are online before it.
+    pub(super) needs: BTreeSet<usize>,
+    pub(super) stickiness: i64,
+    /// The index of its group.
+    pub(super) group: usize,
+    pub(super) is_stopped: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Group {
+    pub(super) name: String,
+    /// Empty when it has been merged into another group.
+    pub(super) members: Vec<usize>,
+    /// The groups that start before it.
+    pub(super) after: BTreeSet<usize>,
+    pub(super) apart: BTreeSet<usize>,
+    /// Its other settings.
+    pub(super) values: BTreeMap<&'static str, Value>,
+    /// Something that it depends on is not translated.
+    pub(super) is_incomplete: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Draft {
+    pub(super) file: Configuration,
+    /// The names of the nodes in the CIB, with their names here.
+    pub(super) nodes: Vec<(String, String)>,
+    pub(super) members: Vec<Member>,
+    pub(super) groups: Vec<Group>,
+    /// The members that each translated primitive or group stands for, in their order.
+    pub(super) ids: BTreeMap<String, Vec<usize>>,
+    names: BTreeSet<(&'static str, String)>,
+    omissions: Vec<Omission>,
+}
+
+impl Draft {
+    /// Lists something as not translated.
+    pub(super) fn omit(&mut self, id: &str, reason: impl AsRef<str>) {
+        // It goes into a comment of the file, and onto a terminal.
+        let line = |text: &str| -> String {
+            let plain = |c: char| if c.is_control() { ' ' } else { c };
+            text.chars().take(TEXT_MAX).map(plain).collect()
+        };
+        let omission = Omission {
+            id: line(id),
+            reason: line(reason.as_ref()),
+        };
+        if self.omissions.last() != Some(&omission) {
+            self.omissions.push(omission);
+        }
+    }
+
+    /// A name like this id that no other object of its kind has.
+    pub(super) fn name(&mut self, kind: &'static str, id: &str) -> String {
+        let mut name = possible_name(id);
+        if check_name(&name).is_err() {
+            name = possible_name(&format!("r{name}"));
+        }
+        if self.names.contains(&(kind, name.clone())) {
+            name.truncate(54);
+            name = format!("{name}-{}", self.names.len());
+        }
+        self.names.insert((kind, name.clone()));
+        name
+    }
+
+    /// The group of a primitive or group of the CIB.
+    pub(super) fn group_of(&self, id: &str) -> Option<usize> {
+        Some(self.members[*self.ids.get(id)?.first()?].group)
+    }
+
+    /// Keeps the group of this resource from starting until somebody has reviewed it.
+    pub(super) fn hold_back(&mut self, id: &str) {
+        if let Some(group) = self.group_of(id) {
+            self.groups[group].is_incomplete = true;
+        }
+    }
+
+    /// Sets a key of the file, or lists it. False if that failed.
+    pub(super) fn set(&mut self, id: &str, key: &str, value: Value) -> bool {
+        let set = self.file.set(key, value);
+        if let Err(why) = &set {
+            let name = key.rsplit('/').next().unwrap_or(key);
+            self.omit(id, format!("{name} {why}"));
+        }
+        set.is_ok()
+    }
+
+    pub(super) fn finish(mut self) -> Imported {
+        let mut groups = std::mem::take(&mut self.groups);
+        let members = std::mem::take(&mut self.members);
+        let (mut count, mut stopped) = (0, Vec::new());
+        for at in 0..groups.len() {
+            if groups[at].members.is_empty() {
+                continue;
+            }
+            count += 1;
+            let names = |all: &BTreeSet<usize>| -> Vec<String> {
+                all.iter()
+                    .map(|other| groups[*other].name.clone())
+                    .collect()
+            };
+            let lists = [
+                ("after", names(&groups[at].after)),
+                ("apart", names(&groups[at].apart)),
+            ];
+            let group = &mut groups[at];
+            let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
+            group
+                .values
+                .extend(lists.map(|(field, names)| (field, names.into())));
+            if !self.write(group, &members) {
+                stopped.push(group.name.clone());
+            }
+        }
+        Imported {
+            file: self.text(&stopped),
+            groups: count,
+            resources: members.len(),
+            stopped,
+            not_translated: self.omissions,
+        }
+    }
+
+    /// Puts a group into the file. False if it is incomplete.
+    fn write(&mut self, group: &Group, members: &[Member]) -> bool {
+        let above = format!("groups/{}", group.name);
+        let mut is_complete = !group.is_incomplete;
+        for (field, value) in &group.values {
+            is_complete &= self.set(&group.name, &format!("{above}/{field}"), value.clone());
+        }
+        let own = || group.members.iter().map(|member| &members[*member]);
+        let is_stopped = own().all(|member| member.is_stopped);
+        for member in own() {
+            let mut values = member.values.clone();
+            if !member.needs.is_empty() {
+                let needs = member.needs.iter().map(|need| members[*need].name.clone());
+                values.insert("needs".to_owned(), needs.collect::<Vec<_>>().into());
+            }
+            if member.is_stopped && !is_stopped {
+                values.insert("wanted".to_owned(), false.into());
+            }
+            for (field, value) in values {
+                let key = format!("{above}/resources/{}/{field}", member.name);
+                is_complete &= self.set(&member.id, &key, value);
+            }
+        }
+        if is_stopped || !is_complete {
+            self.set(&group.name, &format!("{above}/wanted"), false.into());
+        }
+        is_complete
+    }
+
+    fn text(&self, stopped: &[String]) -> String {
+        let mut text = "# Translated from a CIB. Stop each resource in Pacemaker before this file starts it.\n".to_owned();
+        // Writing to a string does not fail.
+        if !self.omissions.is_empty() {
+            text += "#\n# Not translated:\n";
+            for Omission { id, reason } in &self.omissions {
+                let _written = writeln!(text, "#   {id}: {reason}");
+            }
+        }
+        if !stopped.is_empty() {
+            text += "#\n# These groups depend on something in that list. Review them, and then set wanted = true:\n";
+            for group in stopped {
+                let _written = writeln!(text, "#   {group}");
+            }
+        }
+        text + &self.file.to_string()
+    }
+}

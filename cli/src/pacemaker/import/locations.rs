@@ -1,0 +1,171 @@
+//! Location constraints and stickiness as `prefer`, `only` and `failback`.
+//!
+//! The scores of a group's members add up for each node, as in Pacemaker. A group fails back if the lead of its best node exceeds its
+//! stickiness.
+
+use super::cib::{Cib, Element, INFINITY, children, flag, id, name, named, score};
+use super::cluster::properties;
+use super::constraints::dependents;
+use super::draft::Draft;
+use std::collections::BTreeMap;
+
+/// Scores by the index of their node.
+type Scores = BTreeMap<usize, i64>;
+
+pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
+    let mut all: BTreeMap<usize, Scores> = BTreeMap::new();
+    for location in cib
+        .all_in("constraints")
+        .filter(|one| name(*one) == "rsc_location")
+    {
+        let resources = dependents(cib, location);
+        let scores = match scores(draft, location) {
+            Ok(scores) => scores,
+            Err(reason) => {
+                draft.omit(id(location), reason);
+                if is_mandatory(location) {
+                    resources.iter().for_each(|one| draft.hold_back(one));
+                    if location.has_attribute("rsc-pattern") {
+                        draft
+                            .groups
+                            .iter_mut()
+                            .for_each(|group| group.is_incomplete = true);
+                    }
+                }
+                continue;
+            }
+        };
+        for resource in resources {
+            let Some(group) = draft.group_of(resource) else {
+                draft.omit(id(location), format!("{resource} is not translated"));
+                continue;
+            };
+            for (node, score) in &scores {
+                let sum = all.entry(group).or_default().entry(*node).or_default();
+                *sum = add(*sum, *score);
+            }
+        }
+    }
+    let symmetric = properties(cib)
+        .get("symmetric-cluster")
+        .and_then(|value| flag(value));
+    for group in 0..draft.groups.len() {
+        if !draft.groups[group].members.is_empty() {
+            let scores = all.remove(&group).unwrap_or_default();
+            place(draft, group, &scores, symmetric != Some(false));
+        }
+    }
+}
+
+/// A ban wins over everything else.
+fn add(one: i64, other: i64) -> i64 {
+    match (one.min(other), one.max(other)) {
+        (least, _) if least == -INFINITY => -INFINITY,
+        (_, INFINITY) => INFINITY,
+        _ => (one + other).clamp(-INFINITY, INFINITY),
+    }
+}
+
+/// May it keep a resource from a node?
+fn is_mandatory(location: Element<'_>) -> bool {
+    let mut all = location.descendants();
+    all.any(|one| one.attribute("score").and_then(score) == Some(-INFINITY))
+}
+
+fn scores(draft: &Draft, location: Element<'_>) -> Result<Scores, String> {
+    if location.has_attribute("rsc-pattern") {
+        return Err("patterns of resources have no equivalent".to_owned());
+    }
+    let mut roles = location
+        .descendants()
+        .filter_map(|one| one.attribute("role"));
+    if roles.any(|role| role != "Started") {
+        return Err("it is about a role of a promotable clone".to_owned());
+    }
+    let score_of = |one: Element<'_>| one.attribute("score").and_then(score);
+    let nodes = || {
+        draft
+            .nodes
+            .iter()
+            .map(|(uname, _)| uname.as_str())
+            .enumerate()
+    };
+    if let Some(node) = location.attribute("node") {
+        let known = nodes().find(|(_, uname)| uname.eq_ignore_ascii_case(node));
+        let (node, _) = known.ok_or_else(|| format!("{node} is not a node of the cluster"))?;
+        return Ok([(node, score_of(location).ok_or("it has no score")?)].into());
+    }
+    let mut scores = Scores::new();
+    for rule in named(location, "rule") {
+        let other = "its rule depends on more than the name of the node";
+        let score = score_of(rule).ok_or(other)?;
+        for (node, uname) in nodes() {
+            if holds(rule, uname).ok_or(other)? {
+                let sum = scores.entry(node).or_default();
+                *sum = add(*sum, score);
+            }
+        }
+    }
+    Ok(scores)
+}
+
+/// Does a rule about the names of nodes hold for this one? None for any other rule.
+fn holds(rule: Element<'_>, uname: &str) -> Option<bool> {
+    if name(rule) == "rule" {
+        let parts: Option<Vec<bool>> = children(rule).map(|part| holds(part, uname)).collect();
+        let parts = parts.filter(|parts| !parts.is_empty())?;
+        return Some(match rule.attribute("boolean-op") {
+            Some("or") => parts.contains(&true),
+            Some(_) | None => !parts.contains(&false),
+        });
+    }
+    if rule.attribute("attribute") != Some("#uname") || rule.has_attribute("value-source") {
+        return None;
+    }
+    let is_equal = || Some(rule.attribute("value")?.eq_ignore_ascii_case(uname));
+    match rule.attribute("operation")? {
+        "eq" => is_equal(),
+        "ne" => is_equal().map(|is_equal| !is_equal),
+        "defined" => Some(true),
+        _ => None,
+    }
+}
+
+fn place(draft: &mut Draft, at: usize, scores: &Scores, is_symmetric: bool) {
+    let possible = (0..draft.nodes.len()).filter_map(|node| {
+        let score = scores.get(&node).copied().or(is_symmetric.then_some(0))?;
+        (score > -INFINITY).then_some((node, score))
+    });
+    let mut possible: Vec<(usize, i64)> = possible.collect();
+    let names = |nodes: &[(usize, i64)]| -> Vec<String> {
+        nodes
+            .iter()
+            .map(|(node, _)| draft.nodes[*node].1.clone())
+            .collect()
+    };
+    let group = &mut draft.groups[at];
+    if possible.is_empty() && !draft.nodes.is_empty() {
+        group.is_incomplete = true;
+        let name = group.name.clone();
+        return draft.omit(&name, "its location constraints leave no node for it");
+    }
+    if possible.len() < draft.nodes.len() {
+        group.values.insert("only", names(&possible).into());
+    }
+    possible.sort_by_key(|(_, score)| -score);
+    let worst = possible.last().map_or(0, |(_, score)| *score);
+    let preferred = possible.partition_point(|(_, score)| *score > worst);
+    if preferred == 0 {
+        return;
+    }
+    group
+        .values
+        .insert("prefer", names(&possible[..preferred]).into());
+    let stickiness = group
+        .members
+        .iter()
+        .map(|member| draft.members[*member].stickiness);
+    if possible[0].1 > add(possible[1].1, stickiness.fold(0, add)) {
+        group.values.insert("failback", "always".into());
+    }
+}

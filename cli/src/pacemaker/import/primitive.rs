@@ -1,0 +1,360 @@
+//! One primitive as a resource: its type, its parameters, and the settings that its operations and meta attributes amount to.
+
+use super::cib::{Cib, Element, INFINITY, Pairs, flag, id, named, score, seconds};
+use super::cluster::{FENCING, RULE};
+use super::draft::{Draft, Member};
+use quorum::kinds::{self, handed_on};
+use quorum_core::database::Value;
+use quorum_core::views::RESOURCES_MAX;
+use std::collections::BTreeMap;
+
+/// No time of a resource is longer.
+const DAY_S: i64 = 86_400;
+
+/// As many restarts as a resource can have.
+const RESTARTS_MAX: i64 = 1000;
+
+/// File systems that one node mounts at a time, and those that a server guards.
+const LOCAL: [&str; 6] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "ntfs"];
+const REMOTE: [&str; 8] = [
+    "nfs",
+    "nfs4",
+    "cifs",
+    "smbfs",
+    "glusterfs",
+    "ceph",
+    "tmpfs",
+    "none",
+];
+
+/// Agents that write to shared storage, and rely on fencing for that.
+const STORAGE: [&str; 6] = [
+    "Filesystem",
+    "LVM",
+    "LVM-activate",
+    "Raid1",
+    "mdraid",
+    "ZFS",
+];
+
+type Parameters = BTreeMap<String, String>;
+
+/// What a primitive inherits.
+#[derive(Clone)]
+pub(super) struct Defaults<'a> {
+    pub(super) meta: Pairs<'a>,
+    pub(super) operation: Pairs<'a>,
+    pub(super) all_stopped: bool,
+    pub(super) all_unmanaged: bool,
+}
+
+/// The resource, and whether it can run as it is.
+pub(super) fn translate<'a>(
+    cib: &Cib<'a>,
+    draft: &mut Draft,
+    primitive: Element<'a>,
+    defaults: &Defaults<'a>,
+    inherited: &Pairs<'a>,
+) -> Result<(Member, bool), String> {
+    let template = primitive.attribute("template").map(|name| {
+        cib.get(name)
+            .ok_or_else(|| format!("there is no template {name}"))
+    });
+    let template = template.transpose()?;
+    let mut one = Translation {
+        member: Member {
+            id: id(primitive).to_owned(),
+            ..Member::default()
+        },
+        parameters: Parameters::new(),
+        omitted: Vec::new(),
+        is_complete: true,
+    };
+    let (mut meta, mut parameters) = (defaults.meta.clone(), inherited.clone());
+    for source in [template, Some(primitive)] {
+        for (sets, pairs) in [
+            ("meta_attributes", &mut meta),
+            ("instance_attributes", &mut parameters),
+        ] {
+            let read = cib.attributes(source, sets);
+            pairs.extend(read.pairs);
+            for set in read.unread {
+                one.hold_back(format!("{set}: {RULE}"));
+            }
+        }
+        if !cib.attributes(source, "utilization").pairs.is_empty() {
+            one.omit("utilization has no equivalent");
+        }
+    }
+    // Old versions kept this among the parameters.
+    if let Some(role) = parameters
+        .remove("target-role")
+        .or(parameters.remove("target_role"))
+    {
+        meta.entry("target-role").or_insert(role);
+    }
+    let parameters = parameters
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty());
+    one.parameters = parameters
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    let kind = one.kind(template.unwrap_or(primitive))?;
+    one.meta(&meta, defaults);
+    let sets = template.into_iter().chain([primitive]);
+    let sets = sets.flat_map(|source| named(source, "operations"));
+    let operations = sets
+        .filter_map(|set| cib.resolved(set))
+        .flat_map(|set| named(set, "op"));
+    let operations: Vec<Pairs<'a>> = operations
+        .take(RESOURCES_MAX)
+        .map(|operation| {
+            let mut pairs = defaults.operation.clone();
+            for sets in ["instance_attributes", "meta_attributes"] {
+                pairs.extend(cib.attributes(Some(operation), sets).pairs);
+            }
+            pairs.extend(operation.attributes().map(|one| (one.name(), one.value())));
+            pairs
+        })
+        .collect();
+    one.operations(&kind, &operations, &defaults.operation);
+    one.finish(draft, kind)
+}
+
+struct Translation {
+    member: Member,
+    parameters: Parameters,
+    /// Reasons for the list of what is not translated.
+    omitted: Vec<String>,
+    is_complete: bool,
+}
+
+impl Translation {
+    fn omit(&mut self, reason: impl Into<String>) {
+        let reason = reason.into();
+        if !self.omitted.contains(&reason) {
+            self.omitted.push(reason);
+        }
+    }
+
+    fn hold_back(&mut self, reason: impl Into<String>) {
+        self.omit(reason);
+        self.is_complete = false;
+    }
+
+    fn set(&mut self, field: &str, value: impl Into<Value>) {
+        self.member.values.insert(field.to_owned(), value.into());
+    }
+
+    fn kind(&mut self, agent: Element<'_>) -> Result<String, String> {
+        let part = |name| agent.attribute(name).unwrap_or_default();
+        let (class, provider, name) = (part("class"), part("provider"), part("type"));
+        match (class, provider, name) {
+            ("systemd" | "service", ..) => {
+                if class == "service" {
+                    self.omit("the class service may mean an init script; it is taken for a unit of systemd");
+                }
+                let unit = [("unit".to_owned(), name.to_owned())].into();
+                Ok(self.built_in("unit", unit, &[]))
+            }
+            ("ocf", "pacemaker", name) if !["Dummy", "Stateful"].contains(&name) => Err(format!(
+                "ocf:pacemaker:{name} works only with the daemons of Pacemaker"
+            )),
+            ("ocf", "heartbeat", name) => Ok(self.heartbeat(name)),
+            ("ocf", ..) => Ok(format!("ocf:{provider}:{name}")),
+            _ => Err(format!(
+                "the class {class} has no equivalent: if {name} has a unit of systemd, add a resource of the type unit"
+            )),
+        }
+    }
+
+    /// Addresses and file systems become built-in types where those can do the same.
+    fn heartbeat(&mut self, agent: &str) -> String {
+        let (kind, made, used): (_, _, &[&str]) = match agent {
+            "IPaddr" | "IPaddr2" => ("address", self.address(), &["ip", "cidr_netmask", "nic"]),
+            "Filesystem" => (
+                "filesystem",
+                self.file_system(),
+                &["device", "directory", "fstype", "options"],
+            ),
+            _ => ("", None, &[]),
+        };
+        if let Some(made) = made.filter(|made| kinds::check(kind, made).is_ok()) {
+            if made.get("disk").is_some_and(|disk| !is_whole_disk(disk)) {
+                self.hold_back("its fence: the device may be a volume, so name the disk below it in parameters.fence");
+            }
+            return self.built_in(kind, made, used);
+        }
+        let fstype = self.parameters.get("fstype");
+        let is_remote = fstype.is_some_and(|fstype| REMOTE.contains(&fstype.as_str()));
+        if STORAGE.contains(&agent) && !is_remote {
+            self.hold_back("its fence: this agent does not keep a lost node from writing, and the type filesystem does");
+        }
+        format!("ocf:heartbeat:{agent}")
+    }
+
+    /// Takes the parameters of a built-in type, and lists those of the agent that it has not used.
+    fn built_in(&mut self, kind: &str, made: Parameters, used: &[&str]) -> String {
+        let of_agent = std::mem::replace(&mut self.parameters, made);
+        for name in of_agent
+            .keys()
+            .filter(|name| !used.contains(&name.as_str()))
+        {
+            self.omit(format!("the type {kind} has no parameter {name}"));
+        }
+        kind.to_owned()
+    }
+
+    /// Without a netmask, or with options of its own, the agent stays.
+    fn address(&self) -> Option<Parameters> {
+        let known = ["ip", "cidr_netmask", "nic"];
+        if !self
+            .parameters
+            .keys()
+            .all(|name| known.contains(&name.as_str()))
+        {
+            return None;
+        }
+        let (ip, mask) = (
+            self.parameters.get("ip")?,
+            self.parameters.get("cidr_netmask")?,
+        );
+        let mut made = Parameters::from([("address".to_owned(), format!("{ip}/{mask}"))]);
+        let interface = self.parameters.get("nic");
+        made.extend(interface.map(|nic| ("interface".to_owned(), nic.clone())));
+        Some(made)
+    }
+
+    fn file_system(&self) -> Option<Parameters> {
+        let get = |name: &str| self.parameters.get(name).cloned();
+        get("fstype").filter(|fstype| LOCAL.contains(&fstype.as_str()))?;
+        let disk = get("device").filter(|device| device.starts_with("/dev/"))?;
+        let mut made = Parameters::from([
+            ("disk".to_owned(), disk),
+            ("at".to_owned(), get("directory")?),
+        ]);
+        made.extend(get("options").map(|options| ("options".to_owned(), options)));
+        Some(made)
+    }
+
+    fn meta(&mut self, meta: &Pairs<'_>, defaults: &Defaults<'_>) {
+        self.member.is_stopped = defaults.all_stopped;
+        self.is_complete &= !defaults.all_unmanaged;
+        for (name, value) in meta {
+            match (*name, score(value), flag(value)) {
+                ("target-role", ..) => {
+                    self.member.is_stopped |= value.eq_ignore_ascii_case("stopped")
+                }
+                ("is-managed", _, Some(false)) | ("maintenance", _, Some(true)) => {
+                    self.hold_back(format!("{name}={value} is state here: qctl group hold"));
+                }
+                ("resource-stickiness", Some(score), _) => self.member.stickiness = score,
+                // Pacemaker restarts for ever then.
+                ("migration-threshold", Some(0 | INFINITY), _) => {
+                    self.set("restarts_max", RESTARTS_MAX)
+                }
+                ("migration-threshold", Some(failures @ 1..), _) => {
+                    self.set("restarts_max", (failures - 1).min(RESTARTS_MAX));
+                }
+                ("failure-timeout", ..) => match seconds(value) {
+                    Some(0) => self.set("restarts_within_s", DAY_S),
+                    Some(seconds) => self.set("restarts_within_s", seconds.min(DAY_S)),
+                    None => self.omit(format!("{name}={value} is not a time")),
+                },
+                ("is-managed" | "maintenance", _, Some(_))
+                | ("allow-migrate", _, Some(false))
+                | ("priority", Some(0), _)
+                | ("description", ..) => {}
+                _ => self.omit(format!("{name}={value} has no equivalent")),
+            }
+        }
+    }
+
+    fn operations(&mut self, kind: &str, operations: &[Pairs<'_>], defaults: &Pairs<'_>) {
+        for action in ["start", "stop", "monitor"] {
+            self.timeout(kind, action, defaults);
+        }
+        let mut intervals = Vec::new();
+        for operation in operations {
+            let get = |name: &str| operation.get(name).copied().unwrap_or_default();
+            let action = get("name");
+            let is_promoted = ["Master", "Promoted"].contains(&get("role"));
+            // Only clones and migrations use the other actions.
+            if !["start", "stop", "monitor"].contains(&action) || is_promoted {
+                continue;
+            }
+            if flag(get("enabled")) == Some(false) || get("role") == "Stopped" {
+                self.omit(format!(
+                    "{action}: disabled checks and checks of stopped resources have no equivalent"
+                ));
+                continue;
+            }
+            self.timeout(kind, action, operation);
+            match (action, get("on-fail")) {
+                (_, "" | "restart") => {}
+                (_, "fence") => self.omit(format!("on-fail=fence: {FENCING}")),
+                ("monitor", "stop") => self.set("restart", "never"),
+                (_, other) => self.omit(format!("on-fail={other} of {action} has no equivalent")),
+            }
+            if seconds(get("start-delay")).is_some_and(|delay| delay > 0) {
+                self.omit("start-delay has no equivalent");
+            }
+            if action == "monitor" {
+                intervals.extend(seconds(get("interval")).filter(|seconds| *seconds > 0));
+                if !["", "0"].contains(&get("OCF_CHECK_LEVEL")) && kind.starts_with("ocf:") {
+                    self.parameters
+                        .insert("check-level".to_owned(), get("OCF_CHECK_LEVEL").to_owned());
+                }
+            }
+        }
+        if let (Some(quick), Some(thorough)) = (intervals.iter().min(), intervals.iter().max()) {
+            self.set("looks_alive_s", *quick.min(&DAY_S));
+            self.set("is_alive_s", *thorough.min(&DAY_S));
+        }
+    }
+
+    fn timeout(&mut self, kind: &str, action: &str, operation: &Pairs<'_>) {
+        let Some(text) = operation.get("timeout") else {
+            return;
+        };
+        let Some(seconds) = seconds(text).filter(|seconds| *seconds > 0) else {
+            return self.omit(format!("timeout={text} is not a time"));
+        };
+        let seconds = seconds.min(DAY_S);
+        if kind.starts_with("ocf:") {
+            self.parameters
+                .insert(format!("{action}-timeout"), format!("{seconds}s"));
+        }
+        if action != "monitor" {
+            self.set(&format!("{action}_s"), seconds);
+        }
+    }
+
+    fn finish(mut self, draft: &mut Draft, kind: String) -> Result<(Member, bool), String> {
+        if self.parameters.len() > RESOURCES_MAX {
+            return Err(format!("a resource has at most {RESOURCES_MAX} parameters"));
+        }
+        if let Some(handed_on) = handed_on::by_settings(&kind, &self.parameters) {
+            return Err(format!("{}; {}", handed_on.why(), handed_on.instead));
+        }
+        kinds::check(&kind, &self.parameters).map_err(|why| why.0)?;
+        self.set("kind", kind);
+        for (name, value) in std::mem::take(&mut self.parameters) {
+            if quorum::service::configuration::is_secret(&name) {
+                self.omit(format!("the value of {name} may be a secret, and is not copied: apply says how to set it"));
+            }
+            self.set(&format!("parameters/{name}"), value);
+        }
+        for reason in self.omitted {
+            draft.omit(&self.member.id, reason);
+        }
+        Ok((self.member, self.is_complete))
+    }
+}
+
+/// Does this name stand for a disk that takes reservations itself, or for a partition of one?
+fn is_whole_disk(device: &str) -> bool {
+    let name = device.strip_prefix("/dev/disk/by-id/");
+    let kinds = ["wwn-", "scsi-", "nvme-", "dm-uuid-mpath-"];
+    name.is_some_and(|name| kinds.iter().any(|kind| name.starts_with(kind)))
+}
