@@ -44,12 +44,12 @@ pub(super) struct Entry {
 
 impl Entry {
     /// As bytes, at most.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let text = self.answer.refusal.as_ref().map_or(0, |r| r.text.len());
         ENTRY_BYTES + text
     }
 
-    fn sum(&self) -> u64 {
+    pub(super) fn sum(&self) -> u64 {
         let (mut name, mut content) = (Hasher::new(), Hasher::new());
         let position = |hasher: &mut Hasher, position: Position| {
             hasher.update(&position.epoch.0.to_be_bytes());

@@ -17,6 +17,7 @@ mod answers;
 mod bytes;
 mod epochs;
 mod key;
+mod recount;
 mod sum;
 mod transaction;
 mod tree;
@@ -27,6 +28,7 @@ pub use bytes::Damaged;
 pub use epochs::{EpochStart, Standing};
 pub(crate) use key::is_at_or_below;
 pub use key::{Key, NotAKey};
+pub(crate) use recount::Recount;
 pub use transaction::{Asked, Effect, Refusal, Transaction, What};
 pub use value::Value;
 
@@ -285,14 +287,16 @@ impl Database {
     /// each of them, so it costs nothing to ask for.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        self.digest_with(self.tree.sum(), self.epochs.sum(), self.answers.sum())
+        let sums = [self.tree.sum(), self.epochs.sum(), self.answers.sum()];
+        self.digest_with(sums, self.answers.forgotten())
     }
 
     /// Does it hold what its transactions gave? Counts everything again: a bit that turned over in memory shows here.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let (tree, epochs) = (self.tree.recount(), self.epochs.recount());
-        self.digest() == self.digest_with(tree, epochs, self.answers.recount())
+        let sums = [tree, epochs, self.answers.recount()];
+        self.digest() == self.digest_with(sums, self.answers.forgotten())
     }
 
     /// Lets a bit of the memory turn over, for tests: the value at this key is another, and its sum knows of it or not.
@@ -302,7 +306,7 @@ impl Database {
         self.tree.go_wrong(key, noticed);
     }
 
-    fn digest_with(&self, tree: Sum, epochs: Sum, answers: Sum) -> u64 {
+    fn digest_with(&self, [tree, epochs, answers]: [Sum; 3], forgotten: u64) -> u64 {
         let cluster = self.cluster.map_or([0; 16], |id| id.0);
         let cluster = u128::from_be_bytes(cluster);
         let half = |half: u128| u64::try_from(half & u128::from(u64::MAX)).unwrap_or_default();
@@ -314,7 +318,7 @@ impl Database {
             tree.get(),
             epochs.get(),
             answers.get(),
-            self.answers.forgotten(),
+            forgotten,
         ])
     }
 }

@@ -1,4 +1,4 @@
-use super::{Asked, Damaged, Database, Effect, Known, Misfit, Refusal, Transaction, What};
+use super::{Asked, Damaged, Database, Effect, Known, Misfit, Recount, Refusal, Transaction, What};
 use crate::ids::{ClusterId, Epoch, NodeNumber, Position, RequestId};
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
@@ -292,4 +292,23 @@ fn damaged_bytes_are_told_apart() {
     assert_eq!(Database::from_bytes(&flipped), Err(Damaged::Checksum));
     let long = vec![0; Database::SNAPSHOT_BYTES_MAX + 1];
     assert_eq!(Database::from_bytes(&long), Err(Damaged::TooLong));
+}
+
+#[test]
+fn a_count_in_steps_covers_the_answers_and_ignores_later_changes() {
+    let mut writer = Writer::new();
+    for number in 0..1000 {
+        let mut transaction = writer.next(What::Change(vec![set(&format!("a/{number}"), "x")]));
+        transaction.request = Some(asked(writer.copy.position(), 1, number));
+        writer.write(transaction);
+    }
+    let (mut recount, mut steps) = (Recount::of(&writer.copy), 1);
+    let is_sound = loop {
+        if let Some(is_sound) = recount.step() {
+            break is_sound;
+        }
+        writer.set("a/999", &format!("changed at step {steps}"));
+        steps += 1;
+    };
+    assert!(is_sound && steps > 2, "{steps} steps");
 }

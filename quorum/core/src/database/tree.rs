@@ -17,11 +17,11 @@ pub(super) struct Tree {
 /// What an entry takes beside its key and its value, at most: the bytes that say what they are and how long.
 const ENTRY_BYTES: usize = 12;
 
-fn entry_bytes(key: &Key, value: &Value) -> usize {
+pub(super) fn entry_bytes(key: &Key, value: &Value) -> usize {
     ENTRY_BYTES + key.as_str().len() + value.bytes()
 }
 
-fn entry_sum(key: &Key, value: &Value) -> u64 {
+pub(super) fn entry_sum(key: &Key, value: &Value) -> u64 {
     let mut name = Hasher::new();
     name.update(key.as_str().as_bytes());
     let mut content = Hasher::new();

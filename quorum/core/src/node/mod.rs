@@ -139,8 +139,7 @@ pub struct Node {
     planned: Instant,
     passed: Instant,
     planner: crate::placement::Guards,
-    /// What is in memory is counted again from then on.
-    counts_at: Instant,
+    memory: memory::Memory,
     outputs: VecDeque<Output>,
 }
 
@@ -228,7 +227,7 @@ impl Node {
             planned: Instant::ZERO,
             passed: Instant::ZERO,
             planner: crate::placement::Guards::ALL_ON,
-            counts_at: now.at,
+            memory: memory::Memory::default(),
             outputs: VecDeque::new(),
         };
         if node.desk.copy().position() == Position::START {

@@ -5,6 +5,7 @@
 
 use super::asks::Asks;
 use super::desk::Desk;
+use super::memory::Memory;
 use super::{Node, Runner};
 use crate::Instant;
 use crate::update::Copy;
@@ -32,6 +33,7 @@ impl Node {
             desk: Desk::Follower(Copy::new(self.desk.copy().database().picture())),
             runner: nothing,
             asks: Asks::default(),
+            memory: Memory::default(),
             outputs: VecDeque::new(),
             fingerprint: self.fingerprint.clone(),
             networks: self.networks.clone(),
