@@ -52,7 +52,7 @@ pub(in crate::service::node) struct Look {
 /// What is looked at.
 pub(super) struct Task {
     pub(super) seat: Seat,
-    pub(super) programs: BTreeSet<String>,
+    pub(super) views: Views,
     /// The disks of a set, and how this host finds them.
     pub(super) disks: (Vec<DiskPlace>, Finder),
 }
@@ -60,7 +60,7 @@ pub(super) struct Task {
 impl Task {
     /// Looks. It waits for the disk.
     pub(super) fn look(self) -> Look {
-        let programs = self.programs.into_iter();
+        let programs = programs(&self.views).into_keys();
         let mut look = Look {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             profile: self.seat.profile.clone(),

@@ -117,7 +117,7 @@ impl Service {
         let disks = views.cluster.disks.iter().flat_map(|set| set.all());
         let task = Task {
             seat: self.seat.clone(),
-            programs: look::programs(views).into_keys().collect(),
+            views: views.clone(),
             disks: (disks.cloned().collect(), self.finder()),
         };
         let to = self.letters.clone();
@@ -176,12 +176,15 @@ impl Service {
         }
         for over in self.callers.surveys.open.over() {
             let check = self.compare(over.answers);
-            over.ask.reply.answer(check);
+            over.ask.reply.look(check);
         }
     }
 
-    fn compare(&self, looks: BTreeMap<NodeNumber, (Look, u64)>) -> Check {
-        let views = self.node.views();
+    /// Returns the comparison for another thread to carry out, because it reads every group.
+    fn compare(
+        &self,
+        looks: BTreeMap<NodeNumber, (Look, u64)>,
+    ) -> impl FnOnce() -> Check + Send + 'static {
         let (Some(mode), Some(profile)) = (self.seat.mode(), self.seat.profile()) else {
             unreachable!("a seat is checked when it is read")
         };
@@ -189,23 +192,26 @@ impl Service {
             let answer = Answer { look, clock_ms };
             (self.name_of(node), answer)
         });
-        let compared = Compared {
-            views,
-            times: &ClusterTimes::of(profile, mode),
-            answers: answers.collect(),
-            online: self
-                .members()
-                .into_iter()
-                .map(|one| self.name_of(one))
-                .collect(),
-            programs: look::programs(views),
-        };
-        let findings = compared.findings();
-        Check {
-            cluster: self.seat.name.clone(),
-            seen_by: self.name_of(self.me),
-            good: findings.iter().all(|finding| finding.good),
-            findings,
+        let answers = answers.collect();
+        let members = self.members().into_iter();
+        let online = members.map(|one| self.name_of(one)).collect();
+        let views = self.node.views().clone();
+        let (cluster, seen_by) = (self.seat.name.clone(), self.name_of(self.me));
+        move || {
+            let compared = Compared {
+                views: &views,
+                times: &ClusterTimes::of(profile, mode),
+                answers,
+                online,
+                programs: look::programs(&views),
+            };
+            let findings = compared.findings();
+            Check {
+                cluster,
+                seen_by,
+                good: findings.iter().all(|finding| finding.good),
+                findings,
+            }
         }
     }
 }
