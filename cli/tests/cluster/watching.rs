@@ -48,7 +48,8 @@ fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
 fn a_node_answers_prometheus() {
     let world = World::cluster(&["a"]);
     world.kill_service("a");
-    let address = world.address("a").replace(":47000", ":47100");
+    // Below the ports that the kernel gives to other tests.
+    let address = world.address("a").replace(":47000", ":17100");
     let _service = world.watch("a", &["serve", "--metrics", &address]);
     let scrape = || {
         let mut stream = TcpStream::connect(&address).ok()?;

@@ -615,8 +615,11 @@ fn standing(process: Pid) -> Option<(char, i32)> {
     Some((words.next()?.chars().next()?, words.next()?.parse().ok()?))
 }
 
+/// A killed process is a zombie as soon as its first thread has ended, but it holds its locks and ports until the last one has.
 fn is_gone(process: Pid) -> bool {
-    standing(process).is_none_or(|(state, _)| matches!(state, 'Z' | 'X'))
+    let threads = std::fs::read_dir(format!("/proc/{process}/task"));
+    let has_ended = standing(process).is_none_or(|(state, _)| matches!(state, 'Z' | 'X'));
+    has_ended && threads.map_or(0, Iterator::count) <= 1
 }
 
 /// All descendants of a process.
