@@ -22,10 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
+use std::time::Duration;
 
 /// The types of resources that the kernel knows all about.
 const ADDRESS: &str = "address";
 const FILESYSTEM: &str = "filesystem";
+
+/// What is missing is looked for this often, even if nothing is reported.
+const MISSING_AGAIN: Duration = Duration::from_secs(5);
 
 /// What is to be looked at.
 enum Look {
@@ -51,13 +55,21 @@ impl Fitness {
     pub(super) fn start(
         tell: impl Fn(BTreeMap<String, String>) + Send + 'static,
     ) -> io::Result<Self> {
+        Self::with_interval(MISSING_AGAIN, tell)
+    }
+
+    /// The same, and what is missing is looked for at this interval even if the kernel reports nothing.
+    fn with_interval(
+        interval: Duration,
+        tell: impl Fn(BTreeMap<String, String>) + Send + 'static,
+    ) -> io::Result<Self> {
         let (looks, orders) = channel();
         let to = looks.clone();
         // A host that reports no files is looked at now and then.
         let files = Files::watch(move || to.send(Look::Files).is_ok()).ok();
         thread::Builder::new()
             .name("fitness".into())
-            .spawn(move || Looker::new(files).run(&orders, &tell))?;
+            .spawn(move || Looker::new(files, interval).run(&orders, &tell))?;
         Ok(Self {
             looks,
             known: SharedMap::default(),

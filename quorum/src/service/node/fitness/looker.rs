@@ -12,9 +12,6 @@ use std::time::Duration;
 /// From one look at everything to the next, if nothing changes.
 const AGAIN: Duration = Duration::from_mins(1);
 
-/// What is missing is looked for this often, even if nothing is reported.
-const MISSING_AGAIN: Duration = Duration::from_secs(5);
-
 /// A package that is being replaced takes its files away and brings them back. What was fine is looked at when that is over.
 const REPLACED_WITHIN: Duration = Duration::from_secs(2);
 
@@ -60,6 +57,7 @@ pub(super) struct Looker {
     slow: BTreeSet<Name>,
     all_at: Instant,
     missing_at: Instant,
+    missing_again: Duration,
     /// Some files have changed, and what needs them is looked at then.
     files_at: Option<Instant>,
     networks_changed: bool,
@@ -74,13 +72,14 @@ pub(super) struct Looker {
 }
 
 impl Looker {
-    pub(super) fn new(files: Option<Files>) -> Self {
+    pub(super) fn new(files: Option<Files>, missing_again: Duration) -> Self {
         Self {
             parts: BTreeMap::new(),
             quick: BTreeSet::new(),
             slow: BTreeSet::new(),
             all_at: now() + AGAIN,
-            missing_at: now() + MISSING_AGAIN,
+            missing_at: now() + missing_again,
+            missing_again,
             files_at: None,
             networks_changed: false,
             networks_began: None,
@@ -164,7 +163,7 @@ impl Looker {
             self.look_at(|_| true);
         }
         if now >= self.missing_at {
-            self.missing_at = now + MISSING_AGAIN;
+            self.missing_at = now + self.missing_again;
             self.look_at(|seen| seen.missing.is_some());
         }
         if self.files_at.is_some_and(|at| now >= at) {

@@ -15,6 +15,9 @@ use std::time::Duration;
 /// Only a machine that stands still needs longer. Everything is looked at once a minute anyway.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// No regular look comes within a test, so only a report of the kernel can make a node fit.
+const NEVER: Duration = Duration::from_hours(1);
+
 fn views(entries: &[(&str, Value)]) -> Views {
     let set = |(key, value): &(&str, Value)| Effect::Set(key.parse().unwrap(), value.clone());
     let effects: Vec<Effect> = entries.iter().map(set).collect();
@@ -106,7 +109,7 @@ fn a_node_is_fit_again_when_its_link_is_back() {
         ip("address add 192.0.2.1/24 dev near");
         ip("link set near up");
         let (to, told) = channel();
-        let mut fitness = Fitness::start(move |unfit| drop(to.send(unfit))).unwrap();
+        let mut fitness = Fitness::with_interval(NEVER, move |unfit| drop(to.send(unfit))).unwrap();
         let address = "groups/web/resources/ip/parameters/address";
         let groups = views(&[
             ("groups/web/resources/ip/kind", "address".into()),
@@ -130,7 +133,7 @@ fn a_node_is_fit_as_soon_as_what_was_missing_is_there() {
     let program = folder.join("type");
     let command = program.display().to_string();
     let (to, told) = channel();
-    let mut fitness = Fitness::start(move |unfit| drop(to.send(unfit))).unwrap();
+    let mut fitness = Fitness::with_interval(NEVER, move |unfit| drop(to.send(unfit))).unwrap();
     let groups = views(&[
         ("groups/web/resources/site/kind", "program".into()),
         (
