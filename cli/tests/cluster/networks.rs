@@ -177,6 +177,14 @@ fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
                 "{there:#}"
             );
             assert_eq!(there["resources"]["service"]["state"], "waiting");
+            // Its own cables are out, so it knows nothing of the other node.
+            let status = until("the node to blame nobody else", || {
+                let status = world.run("b", &["status"]).document;
+                (status["nodes"][0]["state"] == "unknown").then_some(status)
+            });
+            let problems = status["problems"].to_string();
+            assert!(problems.contains("look at its cables"), "{problems}");
+            assert!(!problems.contains("is offline"), "{problems}");
         },
     );
 }

@@ -1,6 +1,11 @@
 //! `qctl disk check` over iSCSI: two sessions are two nexuses, so the rules can be tried out with one URL.
 
 use crate::world::{Disk, Kind};
+use std::collections::BTreeSet;
+use std::io::{Read, Write, copy};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc::{Sender, channel};
+use std::thread::spawn;
 
 #[test]
 fn a_url_alone_has_the_two_nexuses_that_enforcement_takes() {
@@ -23,4 +28,47 @@ fn a_url_alone_has_the_two_nexuses_that_enforcement_takes() {
         assert_eq!(answer(name), Some("passed".into()), "{name}: {document:#}");
     }
     assert_eq!(document["not_proven"], 0, "{document:#}");
+}
+
+/// Passes a connection on to the target, and reports the initiator's name from its login.
+fn relay(mut initiator: TcpStream, target: &str, names: &Sender<String>) -> std::io::Result<()> {
+    let mut target = TcpStream::connect(target)?;
+    let mut header = [0; 48];
+    initiator.read_exact(&mut header)?;
+    let mut text = vec![0; usize::from(u16::from_be_bytes([header[6], header[7]]))];
+    initiator.read_exact(&mut text)?;
+    let keys = String::from_utf8_lossy(&text).into_owned();
+    let mut keys = keys.split('\0');
+    let name = keys.find_map(|key| key.strip_prefix("InitiatorName="));
+    names.send(name.unwrap().to_owned()).unwrap();
+    target.set_nodelay(true)?;
+    initiator.set_nodelay(true)?;
+    target.write_all(&[&header[..], &text].concat())?;
+    let (mut from, mut to) = (target.try_clone()?, initiator.try_clone()?);
+    spawn(move || copy(&mut from, &mut to));
+    copy(&mut initiator, &mut target)?;
+    target.shutdown(Shutdown::Both)
+}
+
+/// Linux' own target takes two sessions of one initiator name for one nexus. The kernel lab checks a disk of that target.
+#[test]
+fn the_second_session_has_an_initiator_name_of_its_own() {
+    let disk = Disk::new(Kind::Ours);
+    let target = disk.url.split('/').nth(2).unwrap().to_owned();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let portal = listener.local_addr().unwrap().to_string();
+    let url = disk.url.replace(&target, &portal);
+    let (names, logins) = channel();
+    spawn(move || {
+        for initiator in listener.incoming().flatten() {
+            let (target, names) = (target.clone(), names.clone());
+            spawn(move || relay(initiator, &target, &names));
+        }
+    });
+    let line = ["disk", "check", &url, "--destructive", "--timeout=30s"];
+    let (_, document, said) = disk.folder.run(1, &line);
+    assert_eq!(document["not_proven"], 0, "{document:#} {said}");
+    let own = "iqn.2026-01.test:host-1";
+    let expected = BTreeSet::from([own.to_owned(), format!("{own}:check")]);
+    assert_eq!(logins.try_iter().collect::<BTreeSet<_>>(), expected);
 }

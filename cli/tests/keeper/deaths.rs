@@ -24,6 +24,23 @@ fn when_the_monitor_is_killed_nothing_that_it_kept_runs_on_and_the_next_one_star
     }
 }
 
+/// A shutdown sends TERM, and waits for whatever ignores it.
+#[test]
+fn at_term_a_monitor_stops_its_groups_cleanly_and_ends() {
+    for options in BOTH_WAYS {
+        let mut world = World::new(options);
+        let service = world.service();
+        let script =
+            "trap 'echo 15 > $OUT.got; exit' TERM; while :; do echo >> $OUT; sleep 0.01; done";
+        service.starts(&world.group("web", script, far()));
+        world.runs_on("web");
+        world.signal(Signal::SIGTERM);
+        assert_eq!(world.number_in("web.got"), 15);
+        let ended = until("the monitor to end", || world.monitor.try_wait().unwrap());
+        assert!(ended.success(), "{ended}");
+    }
+}
+
 #[test]
 fn a_keeper_that_is_killed_takes_its_own_group_along_and_no_other() {
     for options in BOTH_WAYS {

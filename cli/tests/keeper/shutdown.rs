@@ -35,6 +35,7 @@ fn a_shutdown_gives_a_command_its_time_and_leaves_nobody_to_wait_for() {
         .unwrap();
     let read = |name| std::fs::read_to_string(shared.join(name)).unwrap_or_default();
     let told = String::from_utf8_lossy(&ended.stderr);
+    assert_eq!(read("without-cluster"), "inactive\n", "{told}");
     assert!(read("journal").contains("hello from the group"), "{told}");
     assert_eq!(read("restarted"), "the same process\n", "{told}");
     assert_eq!(

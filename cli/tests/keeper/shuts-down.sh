@@ -40,6 +40,10 @@ END
 systemctl daemon-reload
 systemctl start witness
 
+# Somebody starts the service before there is a cluster.
+systemctl start qctl || true
+systemctl is-active qctl >"$folder/without-cluster" || true
+
 systemd-run --quiet --unit=disk --property=Before=qctl.service --property="StandardOutput=append:$folder/served" \
   qctl --json target serve --file "$folder/disk" --size 64MiB --listen 127.0.0.1:3260
 until_true grep '"url"' "$folder/served"

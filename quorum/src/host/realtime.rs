@@ -180,7 +180,7 @@ fn set_nice() -> nix::Result<()> {
 mod tests {
     use super::{
         STINT, Unprivileged, has_capability, make_thread_preferred, make_thread_urgent,
-        rest_if_long_at_work,
+        rest_if_long_at_work, worked,
     };
     use std::process::Command;
 
@@ -203,6 +203,7 @@ mod tests {
             let mut rests = 0;
             while rests < 3 {
                 rests += usize::from(rest_if_long_at_work());
+                assert!(worked() < 3000 * STINT, "it does not rest");
             }
         };
         std::thread::spawn(works).join().unwrap();

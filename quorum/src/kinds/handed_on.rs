@@ -63,7 +63,8 @@ const XINETD: &str = "make that service the resource: --service xinetd";
 /// Its instance is run by a service of SAP's own, where there is one.
 const SAP_INSTANCE: &str = "ocf:heartbeat:SAPInstance";
 
-/// Agents of the resource-agents project.
+/// Agents of the resource-agents project. Those that activate a volume, such as `LVM-activate` and `crypt`, are not among them: they
+/// leave a mapping in the kernel and no program, and the file system and the services on that mapping are fenced and frozen.
 const AGENTS: &[(&[&str], &str, &str)] = &[
     (&["docker", "docker-compose"], "dockerd", CONTAINER),
     (&["podman"], "podman", CONTAINER),
@@ -348,6 +349,7 @@ mod tests {
         );
         assert_eq!(instead("ocf:heartbeat:tomcat", "tomcat_user", "x"), None);
         assert_eq!(instead("ocf:heartbeat:nginx", "port", "80"), None);
+        assert_eq!(instead("ocf:heartbeat:LVM-activate", "vgname", "db"), None);
         assert!(
             instead("ocf:heartbeat:nfsserver", "a", "b")
                 .unwrap()

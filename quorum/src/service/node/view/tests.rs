@@ -4,11 +4,13 @@ use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{ClusterId, Epoch, Life, NodeNumber, Position};
-use quorum_core::node::{Node, Now, Origin};
+use quorum_core::node::{Message, Node, NodeState, Now, Origin};
 use quorum_core::placement::{Clock, WhatIf};
+use quorum_core::resource::{GroupStage, Report, State};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::Copy;
 use quorum_core::views::objects_read;
+use std::collections::BTreeMap;
 
 const CLUSTER: ClusterId = ClusterId([5; 16]);
 const GROUPS: usize = 1024;
@@ -36,6 +38,14 @@ fn database() -> Database {
             (format!("{above}/resources/main/kind"), "command".into()),
         ]);
     }
+    // An earlier version accepted this.
+    values.extend([
+        ("groups/g0/node".into(), "b".into()),
+        (
+            "groups/g0/resources/main/kind".into(),
+            "ocf:heartbeat:nfsserver".into(),
+        ),
+    ]);
     let values = values.into_iter();
     let effects = values.map(|(key, value)| Effect::Set(key.parse().unwrap(), value));
     let first = Transaction {
@@ -105,6 +115,33 @@ fn a_forecast_for_a_large_cluster_reads_what_would_change() {
     let before = objects_read();
     let what = WhatIf::NodeFails("a".into());
     let plan = plan(&picture, &times(), now(), "a fails".into(), &what);
-    assert_eq!(plan.groups.len(), GROUPS, "they have nowhere to go");
+    assert!(plan.groups.len() >= GROUPS - 1, "they have nowhere to go");
     assert!(objects_read() - before < 10);
+}
+
+#[test]
+fn what_hands_its_work_on_and_runs_already_gets_a_warning() {
+    let report = Report {
+        assignment: "1.1".parse().unwrap(),
+        stage: GroupStage::Online,
+        why: None,
+        resources: [("main".to_owned(), State::Online)].into(),
+        said: BTreeMap::new(),
+        lacks: None,
+    };
+    let state = NodeState {
+        life: Life(2),
+        number: 1,
+        groups: BTreeMap::from([("g0".to_owned(), report)]).into(),
+        has_freezer: true,
+        networks: BTreeMap::new(),
+    };
+    let mut node = node();
+    node.message(now(), NodeNumber(2), Message::State(state));
+    let status = status(&node, &seat(), now(), None, Vec::new());
+    let server = &status.groups[0].resources["main"];
+    let warning = server.why.as_deref().unwrap_or_default();
+    assert_eq!(server.state, "online");
+    assert!(warning.contains("the kernel does the work"), "{warning}");
+    assert!(warning.contains("--service nfs-ganesha"), "{warning}");
 }
