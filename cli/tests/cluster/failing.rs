@@ -164,14 +164,14 @@ fn a_change_that_had_no_answer_in_time_is_made_when_the_disk_is_back() {
     let stop = world.run("a", &["group", "stop", "web", "--wait", "1s"]);
     assert_eq!(stop.code, 33, "{:#}", stop.document);
     world.bring_disk_back(&address);
+    until("the group to stop", || {
+        let status = world.run("a", &["status"]).document;
+        (status["groups"][0]["state"] == "stopped").then_some(())
+    });
     let reported = world.hears("a", "had no answer in time");
     assert!(
         reported.starts_with("`qctl group stop web` of "),
         "{reported}"
     );
     assert!(reported.ends_with("is made now"), "{reported}");
-    until("the group to stop", || {
-        let status = world.run("a", &["status"]).document;
-        (status["groups"][0]["state"] == "stopped").then_some(())
-    });
 }

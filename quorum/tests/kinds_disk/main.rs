@@ -165,8 +165,14 @@ fn start(kind: &mut dyn Kind) -> Result<Vec<String>, String> {
     started.map(|()| told).map_err(|trouble| trouble.0)
 }
 
+/// A stop waits for ever, and reports once a second what is in its way.
 fn stop(kind: &mut dyn Kind) -> Result<(), String> {
-    kind.stop(&mut |_| {}).map_err(|trouble| trouble.0)
+    let mut reports = 0;
+    let stopped = kind.stop(&mut |why| {
+        reports += 1;
+        assert!(reports < 30, "it waits for ever: {why}");
+    });
+    stopped.map_err(|trouble| trouble.0)
 }
 
 fn is_mounted(world: &World) -> bool {
@@ -329,12 +335,7 @@ fn a_stop_does_not_wait_for_what_was_killed_and_hangs_in_the_kernel() {
     deaf.wait_for_question();
     stuck.kill().unwrap();
 
-    let mut told = 0;
-    let stopped = kind.stop(&mut |why| {
-        told += 1;
-        assert!(told < 30, "it waits for ever: {why}");
-    });
-    let why = stopped.unwrap_err().0;
+    let why = stop(&mut *kind).unwrap_err();
     assert!(why.contains("in use") && why.contains("stat"), "{why}");
     drop(deaf);
     stuck.wait().unwrap();
