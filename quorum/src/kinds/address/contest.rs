@@ -59,6 +59,8 @@ pub(super) struct Contest {
     /// A machine that the cluster has lost, and that answers for it as well.
     lost: Option<Mac>,
     suspect: Option<Suspect>,
+    /// An answer had to be ignored, so the neighbours are asked again then.
+    asks_at: Option<Instant>,
     defends_at: Option<Instant>,
     defended_at: Option<Instant>,
     /// Who had it last beside this host, and when.
@@ -82,6 +84,7 @@ impl Contest {
             next: None,
             lost,
             suspect: None,
+            asks_at: None,
             defends_at: None,
             defended_at: None,
             rival: None,
@@ -124,6 +127,11 @@ impl Contest {
         false
     }
 
+    /// A neighbour's claim had to be ignored. It repeats that only when it is asked.
+    pub(super) fn has_ignored(&mut self, at: Instant) {
+        self.asks_at.get_or_insert(at + ASK_AGAIN_AFTER);
+    }
+
     /// It is a machine that the cluster has lost.
     pub(super) fn is_lost(&mut self, at: Instant, mac: Mac) {
         (self.suspect, self.next, self.lost) = (None, Some(at), Some(mac));
@@ -143,7 +151,7 @@ impl Contest {
     /// When there is something to do.
     pub(super) fn due(&self) -> Option<Instant> {
         let suspect = self.suspect.map(|suspect| suspect.due);
-        let dues = [self.next, suspect, self.defends_at];
+        let dues = [self.next, suspect, self.asks_at, self.defends_at];
         dues.into_iter().flatten().min()
     }
 
@@ -153,7 +161,8 @@ impl Contest {
             let due = self.due().filter(|due| at >= *due)?;
             let is_late = at.saturating_since(due) >= LATE;
             let say = self.act_on(at, due);
-            if let Some(say) = say.filter(|_| !is_late) {
+            // A question leads no client here, however late it is.
+            if let Some(say) = say.filter(|say| !is_late || *say == Say::Who) {
                 return Some(say);
             }
         }
@@ -168,6 +177,10 @@ impl Contest {
         if self.defends_at == Some(due) {
             (self.defends_at, self.defended_at) = (None, Some(at));
             return Some(Say::Here);
+        }
+        if self.asks_at == Some(due) {
+            self.asks_at = None;
+            return Some(Say::Who);
         }
         let suspect = self.suspect.take()?;
         if suspect.asked {
@@ -232,6 +245,16 @@ mod tests {
             "the first announcement"
         );
         assert!(!frozen.hear(at(1200), ONE), "a new suspicion");
+    }
+
+    #[test]
+    fn a_busy_host_asks_late_and_asks_again_for_what_it_has_ignored() {
+        let mut contest = Contest::new(at(0), None);
+        contest.has_ignored(at(10));
+        assert_eq!(said(&mut contest, 110), [Say::Who]);
+        assert!(!contest.hear(at(150), ONE));
+        assert_eq!(said(&mut contest, 900), [Say::Who], "650 ms too late");
+        assert!(contest.hear(at(950), ONE));
     }
 
     #[test]

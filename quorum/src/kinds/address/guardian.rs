@@ -240,11 +240,13 @@ impl Watch {
     }
 
     /// Takes what the neighbours say. Who had the address before this host? What they said before a change here may be about a time
-    /// when it was away: they say it again.
+    /// when it was away, so they are asked again.
     fn hear(&self, state: &mut State, has_changed: bool) -> Option<Mac> {
         let wire = self.wire.as_ref().filter(|_| self.changes.is_some())?;
         if has_changed {
-            while wire.next_holder().is_some() {}
+            while wire.next_holder().is_some() {
+                state.contest.has_ignored(now());
+            }
         }
         let mut own = None;
         while let Some(mac) = wire.next_holder() {
