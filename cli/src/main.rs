@@ -53,7 +53,7 @@ mod target;
 mod text_file;
 mod words;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use exit::{Exit, Failure};
 use output::Output;
 use std::process::ExitCode;
@@ -88,6 +88,9 @@ pub(crate) struct Global {
     /// The file with CHAP names and secrets, for iscsi://… disks (its format: `qctl target serve --help`)
     #[arg(long, global = true, value_name = "FILE", env = "QCTL_CHAP_FILE")]
     chap_file: Option<std::path::PathBuf>,
+    /// Ask the cluster node HOST (or USER@HOST) through ssh
+    #[arg(long, global = true, value_name = "HOST")]
+    ssh: Option<String>,
     /// Faults to inject between qctl and the disk, for tests
     #[arg(long, global = true, value_name = "SCHEDULE", hide = true)]
     fault: Option<String>,
@@ -189,7 +192,7 @@ fn main() -> ExitCode {
     if let Some(role) = keeper::Role::of(&arguments) {
         return Output::new(false, output::Colour::Auto).end(role.run());
     }
-    let cli = match Cli::try_parse_from(arguments) {
+    let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
         Err(error) => return output::usage(&error),
     };
@@ -197,6 +200,11 @@ fn main() -> ExitCode {
         output: Output::new(cli.global.json, cli.global.color),
         global: cli.global,
     };
-    let ending = cli.command.run(&mut context);
+    let redirection = context.global.ssh.as_deref().map(|destination| {
+        // They have been parsed once, so this does not fail.
+        let typed = Cli::command().get_matches_from(&arguments);
+        cluster::Redirection::begin(destination, &typed)
+    });
+    let ending = (redirection.transpose()).and_then(|_redirection| cli.command.run(&mut context));
     context.output.end(ending)
 }

@@ -5,6 +5,7 @@
     reason = "what else may be wrong is said in the same way"
 )]
 
+use super::remote;
 use crate::exit::{Exit, Failure, Outcome};
 use quorum::service::admin::{self, AdminClient, AdminError};
 use quorum::service::node::{Changed, Places, Seat, Status};
@@ -33,7 +34,7 @@ impl Host {
 
     /// The way to its service.
     pub(super) fn client(&self) -> AdminClient {
-        AdminClient::new(&self.places().socket())
+        AdminClient::new(&remote::socket(&self.places().socket()))
     }
 
     /// Asks its service for something.
@@ -85,6 +86,9 @@ impl Host {
     /// Why its service did not do it. Where none runs, because there is no cluster, that is said.
     pub(super) fn failure(&self, error: AdminError) -> Failure {
         let runs = !matches!(error, AdminError::NotRunning(_));
+        if let Some(destination) = remote::destination() {
+            return remote::explain(&destination, runs, failure(error));
+        }
         if runs || !matches!(Seat::read(&self.places().state), Ok(None)) {
             return failure(error);
         }

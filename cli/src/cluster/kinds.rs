@@ -46,6 +46,10 @@ impl Types {
 
 /// Would an agent or a program of others take these parameters? One that is not on this host may take any.
 pub(super) fn check_by_itself(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
+    if super::remote::destination().is_some() {
+        // The programs and files of this machine say nothing about the nodes.
+        return Ok(());
+    }
     let mut place = Place::default();
     kind.clone_into(&mut place.kind);
     place.parameters.clone_from(parameters);

@@ -3,6 +3,7 @@
 //! | file | what it is |
 //! |---|---|
 //! | [`host`] | which host's files, and the way to its service |
+//! | [`remote`], [`ssh`] | the way to the service of another machine |
 //! | [`create`], [`join`] | a cluster begins, and grows |
 //! | [`place`], [`listen`] | the place that a machine has already; its name and addresses |
 //! | [`recover`] | it begins again from one copy of its database, or does without its disk |
@@ -49,9 +50,11 @@ mod parts;
 mod place;
 pub(crate) mod plan;
 mod recover;
+mod remote;
 pub(crate) mod resource;
 mod shutdown;
 mod slips;
+pub(crate) mod ssh;
 mod start;
 pub(crate) mod status;
 mod times;
@@ -59,6 +62,7 @@ mod units;
 mod watch;
 pub(crate) mod why;
 
+pub(crate) use remote::Redirection;
 pub(crate) use start::Serve;
 
 use crate::Context;

@@ -330,6 +330,7 @@ mod tests {
                 color: Colour::Never,
                 initiator: None,
                 chap_file: None,
+                ssh: None,
                 fault: None,
             },
         };

@@ -29,6 +29,7 @@ mod recovering;
 mod resources;
 #[path = "../common/schema.rs"]
 mod schema;
+mod ssh;
 mod virtual_server;
 mod watching;
 mod world;

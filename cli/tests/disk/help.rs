@@ -38,6 +38,7 @@ fn help_says_what_there_is_and_shows_examples() {
                               QCTL_INITIATOR=]
           --chap-file <FILE>  The file with CHAP names and secrets, for iscsi://… disks (its format:
                               `qctl target serve --help`) [env: QCTL_CHAP_FILE=]
+          --ssh <HOST>        Ask the cluster node HOST (or USER@HOST) through ssh
 
     A disk is named as its users name it: /dev/sdX, /dev/sgN, /dev/disk/by-id/...,
     /dev/mapper/NAME, /dev/nvmeXnY. emu:FILE?nexus=NAME is an emulated disk, for
@@ -86,6 +87,7 @@ fn help_says_what_there_is_and_shows_examples() {
                               QCTL_INITIATOR=]
           --chap-file <FILE>  The file with CHAP names and secrets, for iscsi://… disks (its format:
                               `qctl target serve --help`) [env: QCTL_CHAP_FILE=]
+          --ssh <HOST>        Ask the cluster node HOST (or USER@HOST) through ssh
 
     This host must be registered. Preempting the holder takes its reservation over;
     preempting anybody else removes its registrations and takes nothing. Without

@@ -1,0 +1,146 @@
+//! `qctl --ssh`, through a real sshd on the loopback.
+
+use crate::world::{World, until};
+use serde_json::Value;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+/// An sshd with keys of its own. Every name leads to it.
+pub(crate) struct Sshd {
+    process: Child,
+    client_settings: PathBuf,
+}
+
+impl Sshd {
+    pub(crate) fn start(world: &World) -> Self {
+        let folder = world.file("ssh");
+        fs::create_dir_all(&folder).unwrap();
+        for key in ["host", "user"] {
+            let mut keygen = Command::new("ssh-keygen");
+            keygen
+                .args(["-q", "-t", "ed25519", "-N", "", "-f"])
+                .arg(folder.join(key));
+            assert!(keygen.status().unwrap().success());
+        }
+        if nix::unistd::geteuid().is_root() {
+            // Its unit makes this folder, where systemd runs.
+            fs::create_dir_all("/run/sshd").unwrap();
+        }
+        let address = TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
+        let (port, at) = (address.port(), folder.display());
+        let server = format!(
+            "ListenAddress {address}\nHostKey {at}/host\nAuthorizedKeysFile {at}/user.pub\nPidFile none\n\
+             StrictModes no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nLogLevel ERROR\n"
+        );
+        let client = format!(
+            "HostName 127.0.0.1\nPort {port}\nIdentityFile {at}/user\nIdentitiesOnly yes\nIdentityAgent none\n\
+             HostKeyAlias node\nUserKnownHostsFile {at}/known\nBatchMode yes\nKexAlgorithms curve25519-sha256\n"
+        );
+        let host_key = fs::read_to_string(folder.join("host.pub")).unwrap();
+        fs::write(folder.join("known"), format!("node {host_key}")).unwrap();
+        fs::write(folder.join("server"), server).unwrap();
+        fs::write(folder.join("client"), client).unwrap();
+        let mut sshd = Command::new("/usr/sbin/sshd");
+        sshd.args(["-D", "-e", "-f"]).arg(folder.join("server"));
+        let sshd = Self {
+            process: sshd
+                .stdin(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
+            client_settings: folder.join("client"),
+        };
+        until("sshd to listen", || TcpStream::connect(address).ok());
+        sshd
+    }
+
+    /// The value of `QCTL_SSH_COMMAND`.
+    pub(crate) fn command(&self) -> String {
+        format!("ssh -F {}", self.client_settings.display())
+    }
+
+    /// `qctl --ssh HOST` on a laptop.
+    fn qctl(&self, world: &World, host: &str, args: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
+        command.args(["--json", "--ssh", host]).args(args);
+        command.env("QCTL_SSH_COMMAND", self.command());
+        command.env("QCTL_HOST_FILES", world.file(host));
+        command
+    }
+}
+
+impl Drop for Sshd {
+    fn drop(&mut self) {
+        let _gone = self.process.kill();
+        let _ended = self.process.wait();
+    }
+}
+
+fn run(mut command: Command) -> (i32, Value) {
+    let output = command.output().unwrap();
+    let document = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    (output.status.code().unwrap(), document)
+}
+
+#[test]
+fn commands_reach_a_node_through_ssh_and_ssh_ends_with_them() {
+    let world = World::cluster(&["a"]);
+    let sshd = Sshd::start(&world);
+    let (code, set) = run(sshd.qctl(&world, "a", &["config", "set", "apps/x=1"]));
+    assert_eq!((code, &set["changed"]), (0, &true.into()), "{set}");
+
+    let mut watch = sshd.qctl(&world, "a", &["config", "watch", "apps"]);
+    let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    assert!(lines.next().unwrap().unwrap().contains("apps/x"));
+    let ssh = fs::read_to_string(format!("/proc/{0}/task/{0}/children", watch.id())).unwrap();
+    let arguments = || fs::read(format!("/proc/{}/cmdline", ssh.trim())).unwrap_or_default();
+    assert!(arguments().starts_with(b"ssh"));
+    watch.kill().unwrap();
+    watch.wait().unwrap();
+    until("ssh to end", || arguments().is_empty().then_some(()));
+
+    let (code, none) = run(sshd.qctl(&world, "b", &["status"]));
+    assert_eq!(
+        (code, &none["error"]["next"]),
+        (2, &"ssh b qctl status".into()),
+        "{none}"
+    );
+
+    // The socket of the service is within reach here, and is not used without ssh.
+    let unreachable = sshd.qctl(&world, "a", &["status"]);
+    drop(sshd);
+    let (code, failed) = run(unreachable);
+    assert_eq!(code, 35, "{failed}");
+}
+
+#[test]
+fn a_command_that_needs_the_machine_itself_names_the_line_to_type() {
+    let next = |args: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
+        command
+            .args(args)
+            .arg("--json")
+            .env("QCTL_SSH_COMMAND", "false");
+        let (code, refused) = run(command);
+        assert_eq!(code, 1, "{refused}");
+        refused["error"]["next"].as_str().unwrap().to_owned()
+    };
+    assert_eq!(
+        next(&["--ssh", "b", "disk", "list"]),
+        "ssh b qctl disk list --json"
+    );
+    assert_eq!(
+        next(&["cluster", "start", "--ssh=b"]),
+        "ssh b qctl cluster start --json"
+    );
+    assert!(next(&["--ssh=b", "node", "leave", "--shutdown"]).contains("leave --shutdown"));
+    assert!(next(&["--ssh=b", "disk", "show", "a b"]).contains(r#""'a b'""#));
+    assert!(next(&["--ssh=-v", "status"]).contains("USER@HOST"));
+}
