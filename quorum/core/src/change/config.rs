@@ -23,10 +23,10 @@ impl Judge<'_> {
 
     pub(super) fn delete_config(&self, key: &str) -> Judged {
         let key = parse(key)?;
-        // Who is told of events stands here alone, so it goes as a whole, too.
+        // Nothing refers to these objects, so each can be deleted as a whole.
         let names: Vec<&str> = key.names().collect();
-        let is_alert = matches!(names[..], ["alerts", _]);
-        if !is_alert && !Key::is_an_applications(key.as_str()) {
+        let is_whole = matches!(names[..], ["alerts" | "access" | "tokens", _]);
+        if !is_whole && !Key::is_an_applications(key.as_str()) {
             self.open_field(&key)?;
         }
         let mut edit = self.edit();
@@ -50,8 +50,8 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         let object: Vec<&str> = key.names().take(2).collect();
-        let exists =
-            ["types", "alerts"].contains(&object[0]) || has(self.database, &object.join("/"));
+        let exists = ["types", "alerts", "access", "tokens"].contains(&object[0])
+            || has(self.database, &object.join("/"));
         exists.then_some(field).ok_or_else(|| {
             let text = format!("there is no {}", object.join("/"));
             refuse(code::NO_SUCH, text)

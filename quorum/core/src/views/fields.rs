@@ -148,6 +148,23 @@ pub(super) const ALERT: &[Field] = &[
     people("events", Form::Events),
 ];
 
+/// Where the nodes answer over the network: `access/https`.
+pub(super) const ACCESS: &[Field] = &[
+    people("port", Form::Number(1, 65_535)),
+    people("network", Form::Text(64)),
+    people("hosts", Form::Texts),
+    people("certificate", Form::Text(TEXT_BYTES_MAX)),
+    people("key", Form::Text(TEXT_BYTES_MAX)),
+];
+
+/// Who may ask over the network. The token itself is nowhere in the database.
+pub(super) const TOKEN: &[Field] = &[
+    people("sha256", Form::Text(64)),
+    people("may", Form::Word(&["look", "operate", "administer"])),
+    people("groups", Form::Names),
+    people("until_ms", Form::Number(0, i64::MAX)),
+];
+
 pub(super) const GROUP: &[Field] = &[
     command("wanted", Form::Flag),
     people("prefer", Form::Names),
@@ -205,6 +222,8 @@ pub fn fields_of(objects: &str) -> &'static [Field] {
         "networks" => NETWORK,
         "types" => TYPE,
         "alerts" => ALERT,
+        "access" => ACCESS,
+        "tokens" => TOKEN,
         "groups" => GROUP,
         "resources" => RESOURCE,
         _ => &[],
@@ -222,6 +241,8 @@ pub fn form_of(key: &str) -> Option<Field> {
             _,
             last,
         ] => (*objects, last),
+        ["access", "https", last] => ("access", last),
+        ["tokens", _, last] => ("tokens", last),
         ["groups", _, "resources", _, last] => ("resources", last),
         ["groups", _, "resources", _, "parameters", _] | ["alerts", _, "parameters", _] => {
             return Some(people("parameters", Form::Text(TEXT_BYTES_MAX)));
