@@ -80,6 +80,7 @@ const SCHEMAS: &[(&str, &str)] = &[
 Examples:
   qctl schema                 the names of all schemas
   qctl schema disk-show       the schema of what `qctl --json disk show` prints
+  qctl schema openapi         the HTTP interface of a cluster node
 
 Every document names its schema and its version in the field \"schema\"
 (\"disk-show/1\").")]
@@ -99,6 +100,13 @@ impl Args {
             context.output.raw(names.as_bytes())?;
             return Ok(Exit::Done);
         };
+        if name == "openapi" {
+            let description = quorum::service::requests::openapi::description();
+            context
+                .output
+                .raw(format!("{description:#}\n").as_bytes())?;
+            return Ok(Exit::Done);
+        }
         let (_, text) = SCHEMAS
             .iter()
             .find(|(known, _)| *known == name)

@@ -12,7 +12,7 @@
 //! | [`log`] | the log of a quorum disk: claimed by its owner, parked at a hand-over |
 //! | `kinds` | the types of resources that a cluster knows; with the feature `cluster` |
 //! | `monitor` | keeps many resources, each until its deadline; with the feature `cluster` |
-//! | `service` | the cluster service around its decisions; with the feature `cluster` |
+//! | `service` | the cluster service around its decisions; with the feature `cluster`. Its requests and their client alone: `client` |
 //!
 //! With the default features this is arbitration alone: threads and bounded queues, no TLS, no HTTP, no
 //! async runtime.
@@ -27,5 +27,5 @@ pub mod log;
 pub mod lun;
 #[cfg(feature = "cluster")]
 pub mod monitor;
-#[cfg(feature = "cluster")]
+#[cfg(feature = "client")]
 pub mod service;

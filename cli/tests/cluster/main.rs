@@ -12,10 +12,12 @@ mod checking;
 mod config_file;
 mod configuring;
 mod console;
+mod curl;
 mod disk_sets;
 mod failing;
 #[path = "../common/folder.rs"]
 mod folder;
+mod http;
 mod importing;
 mod kinds;
 mod leaving;

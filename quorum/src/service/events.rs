@@ -13,8 +13,9 @@
 //! * to tell waits for no disk, and a full one stops nothing;
 //! * files, memory and lines are bounded; the oldest events go first.
 
+pub use super::documents::Event;
+
 use super::files;
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -43,26 +44,6 @@ const BATCH_MAX: usize = 64;
 
 /// A longer line loses its details, and then the end of its text.
 const LINE_BYTES_MAX: usize = 16 * 1024;
-
-/// One event, as it is kept and printed.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Event {
-    /// Its place in this node's journal.
-    pub number: u64,
-    /// When, by this node's wall clock: RFC 3339 in UTC with milliseconds. Such texts sort like their times.
-    pub time: String,
-    /// What kind of event, for programs: `node-lost`.
-    pub kind: String,
-    /// What it is about: names of nodes, groups, resources and networks.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub of: Vec<String>,
-    /// What has happened, for people.
-    pub text: String,
-    /// Figures and causes, by kind.
-    #[serde(default, skip_serializing_if = "Map::is_empty")]
-    pub details: Map<String, Value>,
-}
 
 impl Event {
     /// [`Self::time`] in microseconds since 1970.

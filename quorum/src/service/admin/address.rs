@@ -1,6 +1,8 @@
 //! Paths and queries of requests, as users' text goes into them and comes out again.
 
+#[cfg(feature = "cluster")]
 use hyper::Uri;
+#[cfg(feature = "cluster")]
 use std::collections::BTreeMap;
 
 /// A path with its query. Names of groups and keys stay as they are, any other character is written as `%xx`.
@@ -17,11 +19,13 @@ pub(super) fn uri(path: &str, query: &[(&str, &str)]) -> String {
 }
 
 /// The path as its sender wrote it. What is no text in UTF-8 names nothing, and is shown as it looks.
+#[cfg(feature = "cluster")]
 pub(super) fn path(uri: &Uri) -> String {
     plain(uri.path(), false)
 }
 
 /// What stands behind the question mark: names with their values, or with nothing.
+#[cfg(feature = "cluster")]
 pub(super) fn query(uri: &Uri) -> BTreeMap<String, String> {
     let parts = uri.query().into_iter().flat_map(|query| query.split('&'));
     let pair = |part: &str| {
@@ -32,6 +36,7 @@ pub(super) fn query(uri: &Uri) -> BTreeMap<String, String> {
 }
 
 /// The text as it was before it was put into an address. Forms write a space as `+`.
+#[cfg(feature = "cluster")]
 fn plain(text: &str, is_of_form: bool) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -52,6 +57,7 @@ fn plain(text: &str, is_of_form: bool) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
+#[cfg(feature = "cluster")]
 fn hexadecimal(digits: [u8; 2]) -> Option<u8> {
     let text = str::from_utf8(&digits).ok()?;
     // `from_str_radix` takes a sign, too.
@@ -69,7 +75,7 @@ fn escape(uri: &mut String, text: &str, plain: &[u8]) {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "cluster"))]
 mod tests {
     use super::{path, query, uri};
 

@@ -3,7 +3,7 @@
 use super::address::uri;
 use super::typed::Parts;
 use super::{ANSWER_BYTES_MAX, Failed, Problem, WITHIN_HEADER};
-use crate::service::node::Changed;
+use crate::service::documents::Changed;
 use crate::service::requests::{self, Method, Terms};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};

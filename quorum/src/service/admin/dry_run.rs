@@ -2,7 +2,7 @@
 
 use super::typed::Parts;
 use super::{AdminClient, AdminError};
-use crate::service::node::Changed;
+use crate::service::documents::Changed;
 use crate::service::requests::{ChangePlan, DRY_RUN, Request, Terms};
 use std::time::Duration;
 

@@ -13,38 +13,54 @@
 //! * requests, connections, streams and their lengths are bounded.
 
 mod address;
+#[cfg(feature = "cluster")]
+mod ask;
 mod client;
+#[cfg(feature = "cluster")]
+mod desk;
 mod dry_run;
+#[cfg(feature = "cluster")]
 mod reply;
+#[cfg(feature = "cluster")]
+mod response;
+#[cfg(feature = "cluster")]
 mod server;
 mod typed;
 
+#[cfg(feature = "cluster")]
+pub use ask::{Ask, Verb, Who};
 pub use client::{AdminClient, AdminError, Lines};
+#[cfg(feature = "cluster")]
 pub use reply::{Envelope, Gone, LineWriter, Reply};
-pub use server::{AdminServer, AdminSettings, AdminStartError, Ask, Verb, Who};
+#[cfg(feature = "cluster")]
+pub use server::{AdminServer, AdminSettings, AdminStartError};
 pub use typed::{check_name, possible_name};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
 /// The longest request: a database that is imported.
+#[cfg(feature = "cluster")]
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The longest answer and the longest line: a database that is exported.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Who names no time waits for so long.
+#[cfg(feature = "cluster")]
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// Nobody waits for longer; the same request can be sent again.
+#[cfg(feature = "cluster")]
 const WITHIN_MAX: Duration = Duration::from_secs(3600);
 
 /// The header in which the client names its time, in milliseconds.
-const WITHIN_HEADER: &str = "qctl-within-ms";
+pub(super) const WITHIN_HEADER: &str = "qctl-within-ms";
 
 /// Why something was not done, as `qctl` prints it and ends.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     /// The exit code of `qctl`.
     pub code: u8,
@@ -57,7 +73,7 @@ pub struct Problem {
 }
 
 /// Whether anything was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
     /// Nothing.
@@ -88,7 +104,7 @@ impl fmt::Display for Problem {
 }
 
 /// The document around a problem.
-#[derive(Debug, Serialize, Deserialize)]
-struct Failed {
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(super) struct Failed {
     error: Problem,
 }

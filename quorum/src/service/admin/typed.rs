@@ -1,14 +1,11 @@
 //! A request on its way: the fields that its path names go there, the others into the query or the body.
 
-use super::{AdminError, Ask, Problem, Verb};
-use crate::service::requests::{Method, Request, Terms};
+use super::{AdminError, Problem};
+use crate::service::requests::{Request, Terms, field};
 use quorum_core::change::code;
 use quorum_core::database::Key;
 use serde::Serialize;
-use serde::de::value::{Error as TextError, MapDeserializer};
-use serde::de::{Deserializer, IntoDeserializer, Visitor};
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
 use std::io;
 
 /// A name as a part of a path. What no name can have is refused here, before it could mean another path.
@@ -88,116 +85,5 @@ fn fields(document: &impl Serialize) -> Result<Map<String, Value>, AdminError> {
     }
 }
 
-/// The field that stands here in a path.
-fn field(part: &'static str) -> Option<&'static str> {
-    part.strip_prefix('{')?.strip_suffix('}')
-}
-
-/// The names in a path of this form; none, if it has another one.
-fn names<'a>(form: &'static str, path: &'a str) -> Option<Vec<(&'static str, &'a str)>> {
-    let mut names = Vec::new();
-    let mut parts = path.trim_matches('/').split('/');
-    for wanted in form.split('/').skip(1) {
-        let part = parts.next()?;
-        match field(wanted) {
-            Some(field) => names.push((field, part)),
-            None if wanted == part => {}
-            None => return None,
-        }
-    }
-    parts.next().is_none().then_some(names)
-}
-
-impl Ask {
-    /// Is it such a request?
-    #[must_use]
-    pub fn is<R: Request>(&self) -> bool {
-        let verb = match R::METHOD {
-            Method::Get | Method::Stream => Verb::Get,
-            Method::Post => Verb::Post,
-        };
-        self.verb == verb && names(R::PATH, &self.path).is_some()
-    }
-
-    /// What is asked for by such a request.
-    ///
-    /// # Errors
-    /// A problem to answer with.
-    pub fn read<R: Request>(&self) -> Result<R, Problem> {
-        let names = names(R::PATH, &self.path).unwrap_or_default();
-        if self.verb == Verb::Get {
-            let mut texts: BTreeMap<&str, Text<'_>> = BTreeMap::new();
-            let query = self.query.iter();
-            texts.extend(query.map(|(name, text)| (name.as_str(), Text(text))));
-            texts.extend(names.into_iter().map(|(name, text)| (name, Text(text))));
-            let texts = MapDeserializer::<_, TextError>::new(texts.into_iter());
-            return R::deserialize(texts).map_err(|why| not_understood(&why));
-        }
-        if names.is_empty()
-            && let Some(request) = self.body()?
-        {
-            return Ok(request);
-        }
-        let fields: Option<Map<String, Value>> = self.body()?;
-        let mut fields = fields.unwrap_or_default();
-        let names = names.into_iter();
-        fields.extend(names.map(|(name, text)| (name.to_owned(), Value::from(text))));
-        serde_json::from_value(Value::Object(fields)).map_err(|why| not_understood(&why))
-    }
-
-    /// Has this done with what is asked for, or answers why it is not understood.
-    pub(in crate::service) fn with<R: Request>(self, take: impl FnOnce(Self, R)) {
-        match self.read() {
-            Ok(request) => take(self, request),
-            Err(problem) => self.reply.fail(problem),
-        }
-    }
-}
-
-pub(super) fn not_understood(why: &impl std::fmt::Display) -> Problem {
-    Problem::new(
-        code::USAGE,
-        format!("the request is not understood: {why}"),
-        "use the qctl of the same version as the service, or see its documentation",
-    )
-}
-
-/// A text of a path or a query, read as what the request wants there. What is there at all is true, and what is no number counts as
-/// 0: programs rely on both.
-struct Text<'a>(&'a str);
-
-impl IntoDeserializer<'_, TextError> for Text<'_> {
-    type Deserializer = Self;
-
-    fn into_deserializer(self) -> Self {
-        self
-    }
-}
-
-impl<'de> Deserializer<'de> for Text<'_> {
-    type Error = TextError;
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
-        visitor.visit_str(self.0)
-    }
-
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
-        visitor.visit_bool(true)
-    }
-
-    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
-        visitor.visit_u64(self.0.parse().unwrap_or(0))
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
-        visitor.visit_some(self)
-    }
-
-    serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char str string bytes byte_buf unit unit_struct newtype_struct
-        seq tuple tuple_struct map struct enum identifier ignored_any
-    }
-}
-
-#[cfg(test)]
+#[cfg(all(test, feature = "cluster"))]
 mod tests;

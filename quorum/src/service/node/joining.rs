@@ -61,7 +61,7 @@ pub struct Admission {
 }
 
 /// Another node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Known {
     /// Its number.
     pub number: u8,

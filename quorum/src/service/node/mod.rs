@@ -20,7 +20,6 @@ mod company;
 mod configuring;
 mod copies;
 mod disks;
-mod documents;
 mod dry_run;
 mod fitness;
 mod followed;
@@ -68,6 +67,7 @@ pub use watches::Seen;
 
 use super::admin::Ask;
 use super::comms::{BeatEvent, Outgoing, RecordEvent};
+use super::documents;
 use super::events::Journal;
 use super::identity::Identity;
 use crate::arbiter::Ownership;

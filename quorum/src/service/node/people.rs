@@ -162,7 +162,7 @@ impl Service {
     pub(super) fn ask(&mut self, ask: Ask) {
         match ask.verb {
             Method::Get => self.look(ask),
-            Method::Post if !ask.who.is_operator() => ask.reply.fail(only_root()),
+            Method::Post if !ask.may_change() => ask.reply.fail(only_root()),
             Method::Post if dry_run::is_asked(&ask) => self.change(dry_run::unwrapped(ask)),
             Method::Post if ask.is::<PlanConfig>() => self.plan_config(ask),
             Method::Post if ask.is::<Invite>() && !self.node.has_left() => {

@@ -3,6 +3,8 @@
 //! Its cost does not depend on the number of groups, so pages ask for it twice a second and for the status only after a
 //! change. Machines are asked for their memory and version only while somebody asks for the pulse.
 
+pub use crate::service::documents::{Machine, Memory, Pulse};
+
 use super::{Letter, Service, clock};
 use crate::service::admin::Ask;
 use crate::service::events::time_text;
@@ -24,46 +26,6 @@ const GATHER_EVERY: Duration = Duration::from_secs(5);
 
 /// The longest version that is taken from another machine.
 const VERSION_BYTES_MAX: usize = 64;
-
-/// Whether anything has changed, and how the machines are.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Pulse {
-    /// The node that answers.
-    pub seen_by: String,
-    /// Its wall clock, written as events have it.
-    pub time: String,
-    /// An opaque text that changes when the database, the membership, a report of a node or the events change.
-    pub stamp: String,
-    /// The number of this node's last event.
-    pub last_event: u64,
-    /// The machines, by name.
-    pub machines: BTreeMap<String, Machine>,
-}
-
-/// A machine, as far as the status does not describe it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Machine {
-    /// The node that answers hears it now.
-    pub heard: bool,
-    /// How long it has been silent; none while it is heard, and when this start of the service has never heard it.
-    pub silent_ms: Option<u64>,
-    /// The version of its program, once it has reported that.
-    pub version: Option<String>,
-    /// Its memory, while it is heard.
-    pub memory: Option<Memory>,
-}
-
-/// The memory of a machine.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Memory {
-    /// All of it.
-    pub total_bytes: u64,
-    /// What programs can still get without swapping.
-    pub available_bytes: u64,
-}
 
 /// What a machine reports of itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

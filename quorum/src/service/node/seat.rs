@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 const MOVED: &str = "address-is-new";
 
 /// A node's seat.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Seat {
     /// The cluster's id, as 32 hexadecimal digits.
     pub cluster: String,

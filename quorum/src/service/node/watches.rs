@@ -7,14 +7,14 @@
 //! A watcher that reads slowly is told later. Nothing is kept for it but its position; when the next change is gone by then,
 //! it gets everything anew.
 
+pub use crate::service::documents::Seen;
+
 use super::secrets;
 use crate::service::admin::Ask;
 use crate::service::events::time_text;
 use quorum_core::database::{Database, Effect, Key};
 use quorum_core::ids::Position;
 use quorum_core::update::{Copy, Record, Watched};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -27,25 +27,6 @@ const AT_ONCE: usize = 1000;
 
 /// Whether anybody still reads is looked at so often.
 const LOOK: Duration = Duration::from_secs(1);
-
-/// What a watcher is told.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Seen {
-    /// The change. Whoever was cut off goes on behind it.
-    pub position: String,
-    /// This is all that stands there, and what was told before is void.
-    pub anew: bool,
-    /// The keys that were set, with their values.
-    pub set: BTreeMap<String, String>,
-    /// The keys that were deleted, with everything below them.
-    pub deleted: Vec<String>,
-    /// When, by the clock of the owner; none for what stood there already.
-    pub time: Option<String>,
-    /// Who has changed it.
-    pub who: Option<String>,
-    /// Why.
-    pub reason: Option<String>,
-}
 
 impl Seen {
     fn all(database: &Database, below: &str) -> Self {

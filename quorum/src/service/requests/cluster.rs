@@ -1,29 +1,29 @@
 //! The cluster as a whole, and this machine's part in it.
 
-use crate::service::node::Seat;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Stops all groups, which are wanted still.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct StopCluster {}
 
 /// Runs again what was wanted when the cluster was stopped.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct StartCluster {}
 
 /// Has no group checked, restarted or moved for some time.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HoldCluster {
     /// How long from now on.
     pub for_ms: u64,
 }
 
 /// Looks after the groups again.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct UnholdCluster {}
 
 /// Goes to another quorum disk, which has an empty log already.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WantDisk {
     /// The disk.
     pub disk: NewDisk,
@@ -31,7 +31,7 @@ pub struct WantDisk {
 
 /// Wants these quorum disks. Each new one has an empty log already. The answer comes when the wish is in the log; `disks` of the
 /// status shows how far it is.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WantDisks {
     /// One, three or five.
     pub disks: Vec<NewDisk>,
@@ -43,7 +43,7 @@ pub struct WantDisks {
 }
 
 /// A quorum disk.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NewDisk {
     /// Its world-wide name.
     pub wwid: String,
@@ -55,7 +55,7 @@ pub struct NewDisk {
 }
 
 /// Lets one more machine join.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Invite {
     /// How long the invitation is good for.
     pub for_ms: u64,
@@ -65,25 +65,25 @@ pub struct Invite {
 }
 
 /// What a new machine has to show.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Invitation {
     /// A secret.
     pub token: String,
 }
 
 /// Has this machine forget its cluster, which it must have left. Its service ends.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ForgetCluster {}
 
 /// The cluster that was forgotten.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Forgotten {
     /// Its name.
     pub cluster: String,
 }
 
 /// Has this machine take part again. Its service begins a new life, if it had left.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ReturnToCluster {
     /// It need not wait for a network: every other machine is off.
@@ -93,14 +93,14 @@ pub struct ReturnToCluster {
 }
 
 /// What this machine was before.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Returned {
     /// It had left.
     pub had_left: bool,
 }
 
 /// Runs the services on this machine without the quorum disk, which does not answer, until it does.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GoAlone {
     /// Every other machine is off. It is refused without this.
@@ -108,27 +108,8 @@ pub struct GoAlone {
 }
 
 /// What came of that.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WentAlone {
     /// It was not so before.
     pub changed: bool,
-}
-
-/// Another seat for this machine: its service begins a new life with it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Reseat {
-    /// The seat.
-    pub seat: Seat,
-    /// What the machine knew belongs to its former place, and is set aside.
-    pub anew: bool,
-    /// Its addresses are new, and the others have to hear of them.
-    #[serde(default)]
-    pub moved: bool,
-}
-
-/// The seat is this machine's when its service has begun its new life.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Taken {
-    /// Always true.
-    pub taken: bool,
 }

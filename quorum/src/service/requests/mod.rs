@@ -7,19 +7,25 @@
 //! The fields that the path names go there; the others are the body, or the query of a request that only looks.
 //! [`AdminClient`](super::admin::AdminClient) sends them. Released names of fields stay: older and newer programs talk to each other.
 
+mod access;
 mod cluster;
 mod config;
 mod groups;
 mod looks;
 mod networks;
 mod nodes;
+pub mod openapi;
 mod plans;
 mod resources;
+mod rights;
+mod routes;
+#[cfg(feature = "cluster")]
+mod seat;
 
+pub use access::{Caller, GetDescription, LogIn, LogOut, May, WhoAmI};
 pub use cluster::{
-    ForgetCluster, Forgotten, GoAlone, HoldCluster, Invitation, Invite, NewDisk, Reseat,
-    ReturnToCluster, Returned, StartCluster, StopCluster, Taken, UnholdCluster, WantDisk,
-    WantDisks, WentAlone,
+    ForgetCluster, Forgotten, GoAlone, HoldCluster, Invitation, Invite, NewDisk, ReturnToCluster,
+    Returned, StartCluster, StopCluster, UnholdCluster, WantDisk, WantDisks, WentAlone,
 };
 pub use config::{DeleteConfig, GetConfig, SetConfig, WatchConfig};
 pub use groups::{
@@ -40,9 +46,17 @@ pub use resources::{
     AddResource, ClearResource, FollowFiles, NewResource, RemoveResource, SetResource,
     StartResource, StopResource, UnfollowFiles,
 };
+pub use rights::Need;
+pub use routes::Route;
+pub(super) use routes::field;
+#[cfg(feature = "cluster")]
+pub(super) use routes::names;
+#[cfg(feature = "cluster")]
+pub use seat::{Reseat, Taken};
 
-use super::events::Event;
-use super::node::{Changed, Check, Metrics, Network, Plan, Pulse, Seen, Status};
+use super::documents::{Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status};
+use routes::{SchemaOf, Undescribed as _};
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -72,7 +86,7 @@ pub trait Request: Serialize + DeserializeOwned {
 }
 
 /// What every change of the cluster may say beside itself.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Terms {
     /// Only if the database is at this position.
@@ -87,13 +101,22 @@ pub struct Terms {
 }
 
 macro_rules! requests {
-    ($($method:ident $path:literal $request:ident => $answer:ty;)*) => {$(
-        impl Request for $request {
+    ($($(#[$only:meta])? $method:ident $path:literal $request:ident => $answer:ty;)*) => {
+        $($(#[$only])? impl Request for $request {
             const METHOD: Method = Method::$method;
             const PATH: &'static str = $path;
             type Answer = $answer;
-        }
-    )*};
+        })*
+
+        /// Every request of the interface.
+        pub const ROUTES: &[Route] = &[$($(#[$only])? Route {
+            method: Method::$method,
+            path: $path,
+            name: stringify!($request),
+            request: SchemaOf::<$request>::inline,
+            answer: SchemaOf::<$answer>::reference,
+        },)*];
+    };
 }
 
 requests! {
@@ -159,5 +182,11 @@ requests! {
     Post   "/cluster/forget"                      ForgetCluster    => Forgotten;
     Post   "/cluster/return"                      ReturnToCluster  => Returned;
     Post   "/cluster/alone"                       GoAlone          => WentAlone;
+    #[cfg(feature = "cluster")]
     Post   "/cluster/seat"                        Reseat           => Taken;
+
+    Get    "/openapi.json"                        GetDescription   => serde_json::Value;
+    Get    "/whoami"                              WhoAmI           => Caller;
+    Post   "/login"                               LogIn            => Caller;
+    Post   "/logout"                              LogOut           => Caller;
 }

@@ -1,10 +1,11 @@
 //! Networks: where nodes hear each other, and where clients find groups.
 
 use super::Settings;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Names one more network.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AddNetwork {
     /// Its name.
     pub network: String,
@@ -13,7 +14,7 @@ pub struct AddNetwork {
 }
 
 /// Changes settings of a network.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SetNetwork {
     /// The network.
     pub network: String,
@@ -23,7 +24,7 @@ pub struct SetNetwork {
 }
 
 /// Forgets a network that nobody needs.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveNetwork {
     /// The network.
     pub network: String,

@@ -1,10 +1,11 @@
 //! Nodes: the machines of the cluster.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
 /// Gives a node another name, or other addresses.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SetNode {
     /// The node.
@@ -16,7 +17,7 @@ pub struct SetNode {
 }
 
 /// Gives a node no groups until it is resumed, and moves those that it has.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct PauseNode {
     /// The node.
     pub node: String,
@@ -26,7 +27,7 @@ pub struct PauseNode {
 }
 
 /// Gives a node groups again.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ResumeNode {
     /// The node.
     pub node: String,
@@ -36,14 +37,14 @@ pub struct ResumeNode {
 }
 
 /// Moves a node's groups away, and lets it leave.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveNode {
     /// The node.
     pub node: String,
 }
 
 /// Never hears a node again without a new invitation.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct EvictNode {
     /// The node.
     pub node: String,
@@ -53,7 +54,7 @@ pub struct EvictNode {
 }
 
 /// Forgets a node's losses.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClearNode {
     /// The node.
     pub node: String,

@@ -5,6 +5,7 @@
 //!   POST /dry-run/groups/web/stop ──► ChangePlan
 //! ```
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -14,11 +15,11 @@ use std::collections::BTreeMap;
 pub const DRY_RUN: &str = "/dry-run";
 
 /// The whole configuration as a file, without state and secrets.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ExportConfig {}
 
 /// An exported configuration.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ConfigFile {
     /// The position of the database that it was read from.
@@ -28,7 +29,7 @@ pub struct ConfigFile {
 }
 
 /// What a file would change. It changes nothing itself.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PlanConfig {
     /// The text of the file.
     pub file: String,
@@ -38,7 +39,7 @@ pub struct PlanConfig {
 }
 
 /// What a file would change, and the steps that do it.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ConfigPlan {
     /// What would change.
@@ -55,7 +56,7 @@ pub struct ConfigPlan {
 }
 
 /// One step of a [`ConfigPlan`], sent as the plan has it. It is one transaction.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ApplyStep {
     /// What changes, object by object.
@@ -69,7 +70,7 @@ pub struct ApplyStep {
 }
 
 /// What changes in one object.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Revised {
     /// Its key, such as `groups/web`.
@@ -81,7 +82,7 @@ pub struct Revised {
 }
 
 /// A value of the configuration.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 #[non_exhaustive]
 pub enum PlannedValue {
@@ -96,12 +97,12 @@ pub enum PlannedValue {
 }
 
 /// Asks the nodes whether they could run the resources of a step. It changes nothing.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct CheckStep(pub ApplyStep);
 
 /// The nodes have no objection to a step.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Checked {
     /// What else the step would change on the nodes.
@@ -109,7 +110,7 @@ pub struct Checked {
 }
 
 /// What a change would do.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ChangePlan {
     /// The position of the database that it was made from.
@@ -125,7 +126,7 @@ pub struct ChangePlan {
 }
 
 /// One key that would change.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Difference {
     /// How it would change.
@@ -139,7 +140,7 @@ pub struct Difference {
 }
 
 /// How a key would change.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Op {
     /// It is new.
@@ -151,7 +152,7 @@ pub enum Op {
 }
 
 /// One group or resource that would stop or start.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Action {
     /// What it would do.
@@ -171,7 +172,7 @@ pub struct Action {
 }
 
 /// What a group or a resource would do.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Act {
     /// It starts.

@@ -1,10 +1,11 @@
 //! Resources: what groups are made of.
 
 use super::Settings;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A resource that does not exist yet.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NewResource {
     /// Its name, which is its own in its group.
     pub name: String,
@@ -16,7 +17,7 @@ pub struct NewResource {
 }
 
 /// Gives a group one more resource.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AddResource {
     /// The group.
     pub group: String,
@@ -39,7 +40,7 @@ impl AddResource {
 }
 
 /// Changes settings of a resource, and parameters of its type.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SetResource {
     /// The group.
     pub group: String,
@@ -51,7 +52,7 @@ pub struct SetResource {
 }
 
 /// Stops a resource, and takes it away from its group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveResource {
     /// The group.
     pub group: String,
@@ -60,7 +61,7 @@ pub struct RemoveResource {
 }
 
 /// Runs a resource when its group runs.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StartResource {
     /// The group.
     pub group: String,
@@ -69,7 +70,7 @@ pub struct StartResource {
 }
 
 /// Stops a resource alone, until it is started again.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StopResource {
     /// The group.
     pub group: String,
@@ -78,7 +79,7 @@ pub struct StopResource {
 }
 
 /// Forgets the failures of a resource, and tries it again.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClearResource {
     /// The group.
     pub group: String,
@@ -87,7 +88,7 @@ pub struct ClearResource {
 }
 
 /// Lets local files of its program travel with a resource.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct FollowFiles {
     /// The group.
     pub group: String,
@@ -99,7 +100,7 @@ pub struct FollowFiles {
 }
 
 /// Leaves such files where they are.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UnfollowFiles {
     /// The group.
     pub group: String,

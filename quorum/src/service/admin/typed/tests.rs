@@ -1,8 +1,8 @@
-use super::{Parts, names};
+use super::Parts;
 use crate::service::requests::{
     AddResource, GetEvents, GetWaiting, GoAlone, HoldCluster, Invite, MoveGroup, NewDisk,
     NewResource, PlanNetworkFails, Request, ReturnToCluster, SetConfig, SetNetwork, SetNode,
-    StartGroup, StopCluster, Terms, WantDisk,
+    StartGroup, StopCluster, Terms, WantDisk, names,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

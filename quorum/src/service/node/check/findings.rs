@@ -1,28 +1,15 @@
 //! What several nodes have found, compared.
 
+use super::Finding;
 use super::look::Look;
 use crate::service::node::disks;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::DiskSet;
 use quorum_core::views::Views;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Wall clocks may be so far apart: order comes from no clock, but people compare times of events.
 const CLOCKS_APART_MS: u64 = 1000;
-
-/// One thing that was looked at.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Finding {
-    /// `nodes`, `disk`, `times`, `clocks`, `networks`, `versions` or `programs`.
-    pub about: String,
-    /// It is as it should be.
-    pub good: bool,
-    /// What was found.
-    pub text: String,
-    /// What to do about it.
-    pub next: Option<String>,
-}
 
 /// A node as it has answered.
 pub(super) struct Answer {

@@ -6,7 +6,7 @@
 mod findings;
 mod look;
 
-pub use findings::Finding;
+pub use crate::service::documents::{Check, Finding};
 pub(super) use look::Look;
 
 use super::inquiries::Inquiries;
@@ -19,7 +19,6 @@ use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
 use quorum_core::times::ClusterTimes;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -32,19 +31,6 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// An address at which nothing is heard for so long is silent.
 const SILENCE: Duration = Duration::from_secs(2);
-
-/// What `qctl cluster check` prints.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Check {
-    /// The cluster's name.
-    pub cluster: String,
-    /// The node that was asked.
-    pub seen_by: String,
-    /// Nothing needs attention.
-    pub good: bool,
-    /// What was looked at.
-    pub findings: Vec<Finding>,
-}
 
 /// The surveys of this node, and those who wait for its own look.
 #[derive(Debug, Default)]

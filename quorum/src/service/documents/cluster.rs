@@ -1,10 +1,11 @@
 //! What `qctl` prints about a cluster, as documents: text is made of the same.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The cluster, as one node sees it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     /// The cluster's name.
     pub cluster: String,
@@ -35,7 +36,7 @@ pub struct Status {
 }
 
 /// All groups are held.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Hold {
     /// Until then, in UTC.
     pub until: String,
@@ -44,7 +45,7 @@ pub struct Hold {
 }
 
 /// The quorum disk.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Disk {
     /// How this node names it.
     pub name: String,
@@ -55,7 +56,7 @@ pub struct Disk {
 }
 
 /// A set of quorum disks, of which a majority decides.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DiskSet {
     /// How many are a majority.
     pub needed: usize,
@@ -68,7 +69,7 @@ pub struct DiskSet {
 }
 
 /// One disk of a set.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SetDisk {
     /// Its name on the node that added it.
     pub disk: String,
@@ -85,7 +86,7 @@ pub struct SetDisk {
 }
 
 /// A node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
     /// Its name.
     pub name: String,
@@ -109,7 +110,7 @@ pub struct Node {
 }
 
 /// A group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Group {
     /// Its name.
     pub name: String,
@@ -132,7 +133,7 @@ pub struct Group {
 }
 
 /// A resource.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Resource {
     /// Its type.
     pub kind: String,
@@ -145,7 +146,7 @@ pub struct Resource {
 }
 
 /// A network.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Network {
     /// Its name.
     pub name: String,
@@ -161,7 +162,7 @@ pub struct Network {
 }
 
 /// How a node stands in a network.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Interface {
     /// `up`; `failed`: its interface does not work; `unreachable`: it hears no other node there; `absent`: it has no address
     /// there; `unknown`: the node is offline.
@@ -177,7 +178,7 @@ pub struct Interface {
 }
 
 /// What came of a change.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Changed {
     /// Something had to change.
     pub changed: bool,
@@ -193,7 +194,7 @@ pub struct Changed {
 }
 
 /// What would happen.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Plan {
     /// What is asked about.
     pub what: String,
@@ -202,7 +203,7 @@ pub struct Plan {
 }
 
 /// What would become of a group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Fate {
     /// The group.
     pub group: String,

@@ -1,0 +1,181 @@
+//! The interface below `/v1`, held to its own description.
+
+use crate::curl::{Answered, local, send};
+use crate::world::World;
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+fn get(world: &World, path: &str) -> Answered {
+    send(&mut local(world, "a", path))
+}
+
+/// The schema at this place of the description, with what it refers to.
+#[track_caller]
+fn hold(description: &Value, schema: &Value, document: &Value, what: &str) {
+    let whole = json!({ "allOf": [schema], "components": description["components"] });
+    let validator = jsonschema::draft202012::new(&whole).unwrap();
+    let errors: Vec<String> = validator
+        .iter_errors(document)
+        .map(|why| why.to_string())
+        .collect();
+    assert!(errors.is_empty(), "{what}: {errors:?}\n{document}");
+}
+
+/// The least that a schema accepts, with names that the cluster of the test has.
+fn sample(description: &Value, name: &str, schema: &Value) -> Value {
+    if let Some(reference) = schema["$ref"].as_str() {
+        return sample(
+            description,
+            name,
+            description.pointer(&reference[1..]).unwrap(),
+        );
+    }
+    if let Some(first) = schema["oneOf"].get(0) {
+        return sample(description, name, first);
+    }
+    if let Some(word) = schema.get("const").or_else(|| schema["enum"].get(0)) {
+        return word.clone();
+    }
+    match (schema["type"].as_str(), name) {
+        (Some("object"), _) => {
+            let names = schema["required"].as_array().into_iter().flatten();
+            let names = names.map(|name| name.as_str().unwrap());
+            names
+                .map(|name| (name, sample(description, name, &schema["properties"][name])))
+                .collect()
+        }
+        (Some("array"), _) => json!([sample(description, name, &schema["items"])]),
+        (Some("integer"), _) => json!(1),
+        (Some("boolean"), _) => json!(false),
+        (_, "group") => json!("web"),
+        (_, "node") => json!("a"),
+        (_, "network") => json!("lan"),
+        (_, "sha256") => json!("0".repeat(64)),
+        _ => json!("sample"),
+    }
+}
+
+/// The first document of an answer: a stream may go on for ever.
+fn first_line(world: &World, path: &str) -> Value {
+    let mut curl = local(world, "a", path);
+    let mut curl = curl
+        .arg("--no-buffer")
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let line = BufReader::new(curl.stdout.take().unwrap()).lines().next();
+    curl.kill().unwrap();
+    curl.wait().unwrap();
+    serde_json::from_str(&line.unwrap().unwrap()).unwrap()
+}
+
+#[test]
+fn every_documented_request_is_understood_and_answered_as_described() {
+    let world = World::cluster(&["a"]);
+    world.create_witness("a", "web").done();
+    world
+        .run("a", &["network", "add", "lan", "192.0.2.0/24"])
+        .done();
+    let description = get(&world, "/v1/openapi.json").with(200);
+    let mut operations = Vec::new();
+    for (path, methods) in description["paths"].as_object().unwrap() {
+        let methods = methods.as_object().unwrap().iter();
+        operations.extend(methods.map(|(method, operation)| (path, method, operation)));
+    }
+    assert_eq!(operations.len(), quorum::service::requests::ROUTES.len());
+    // Looks come before changes, and last the request that restarts the service.
+    operations.sort_by_key(|(path, method, _)| (*path == "/v1/cluster/seat", *method));
+    let mut done = 0;
+    for (form, method, operation) in operations {
+        let what = format!("{method} {form}");
+        assert_ne!(operation["summary"], "", "{what} has no description");
+        let mut path = format!("{form}?");
+        let parameters = operation["parameters"].as_array().unwrap().iter();
+        for parameter in parameters.filter(|one| one["required"] == true) {
+            let name = parameter["name"].as_str().unwrap();
+            let value = sample(&description, name, &parameter["schema"])
+                .to_string()
+                .replace('"', "");
+            path = match parameter["in"].as_str() {
+                Some("path") => path.replace(&format!("{{{name}}}"), &value),
+                _ => format!("{path}{name}={value}&"),
+            };
+        }
+        let content = &operation["responses"]["200"]["content"];
+        if let Some(stream) = content.get("application/jsonl") {
+            hold(
+                &description,
+                &stream["schema"],
+                &first_line(&world, &path),
+                &what,
+            );
+            continue;
+        }
+        let mut request = local(&world, "a", &path);
+        if method == "post" {
+            let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
+            let mut body = sample(&description, "", schema);
+            if schema["properties"].get("at_once").is_some() {
+                body["at_once"] = true.into();
+            }
+            match form.as_str() {
+                // These would end the cluster of the test; the owner reads them, and refuses.
+                "/v1/nodes/{node}/leave" | "/v1/cluster/disk" | "/v1/cluster/disks" => {
+                    body["if"] = "1.1".into()
+                }
+                "/v1/cluster/seat" => {
+                    let seat = std::fs::read(world.file("a").join("state/seat.json")).unwrap();
+                    body["seat"] = serde_json::from_slice(&seat).unwrap();
+                }
+                _ => {}
+            }
+            hold(&description, schema, &body, &what);
+            request.args(["--data", &body.to_string()]);
+        }
+        let answer = send(&mut request);
+        let response = &operation["responses"][answer.status.to_string()];
+        let shared = response["$ref"]
+            .as_str()
+            .and_then(|to| description.pointer(&to[1..]));
+        let schema = &shared.unwrap_or(response)["content"]["application/json"]["schema"];
+        assert!(
+            !schema.is_null() && *schema != json!({}),
+            "{what}: status {} is not described",
+            answer.status
+        );
+        hold(&description, schema, &answer.with(answer.status), &what);
+        let is_misread = [
+            "is not understood",
+            "there is nothing to see",
+            "nothing to change at",
+        ]
+        .iter()
+        .any(|words| answer.status != 200 && answer.text.contains(words));
+        assert!(!is_misread && answer.status < 500, "{what}: {answer:?}");
+        done += usize::from(answer.status == 200);
+    }
+    assert!(done >= 20, "only {done} requests were carried out");
+}
+
+#[test]
+fn events_are_resumed_by_number_and_released_paths_answer_as_they_did() {
+    let world = World::cluster(&["a"]);
+    world.create_witness("a", "web").done();
+    let all = get(&world, "/v1/events?follow=false").text;
+    let last: Value = serde_json::from_str(all.lines().last().unwrap()).unwrap();
+    let last = last["number"].as_u64().unwrap();
+    let mut stop = local(&world, "a", "/v1/groups/web/stop");
+    let stopped = send(stop.args(["--data", r#"{"reason":"a test"}"#])).with(200);
+    assert_eq!(stopped["changed"], true);
+    let next = first_line(&world, &format!("/v1/events?follow=true&after={last}"));
+    assert_eq!(next["number"], last + 1);
+
+    get(&world, "/v1/events?after=x").with(400);
+    assert_eq!(get(&world, "/events?after=x").with(200)["number"], 1);
+    get(&world, "/v1/nothing").with(404);
+    get(&world, "/nothing").with(400);
+    send(local(&world, "a", "/v1/status").args(["--request", "PUT"])).with(405);
+    assert_eq!(get(&world, "/status").with(200)["cluster"], "alpha");
+    assert_eq!(get(&world, "/v1/whoami").with(200)["may"], "administer");
+}

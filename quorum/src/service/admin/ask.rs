@@ -1,0 +1,213 @@
+//! A request as the node gets it, and how its typed form is read from the path, the query and the body.
+
+use super::Problem;
+use super::reply::Reply;
+use crate::service::requests::{Method, Request, names};
+use hyper::body::Bytes;
+use quorum_core::Instant;
+use quorum_core::change::code;
+use serde::de::value::{Error as TextError, MapDeserializer};
+use serde::de::{
+    DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Unexpected, Visitor,
+};
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+
+/// A request, and the way back.
+#[derive(Debug)]
+pub struct Ask {
+    /// Who asks.
+    pub who: Who,
+    /// To look, or to change.
+    pub verb: Verb,
+    /// What for: `/groups/web`.
+    pub path: String,
+    /// What stands behind the question mark.
+    pub query: BTreeMap<String, String>,
+    /// Until when its sender waits.
+    pub until: Instant,
+    /// The way back.
+    pub reply: Reply,
+    pub(super) body: Bytes,
+    pub(super) way: Way,
+    /// Its path began with `/v1`.
+    pub(super) is_versioned: bool,
+}
+
+/// How a request has reached this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Way {
+    /// By the Unix socket.
+    Socket,
+    /// By HTTPS, with a token that covers this very request.
+    Token,
+}
+
+impl Ask {
+    /// May its sender make the change that it asks for?
+    #[must_use]
+    pub fn may_change(&self) -> bool {
+        self.is_remote() || self.who.is_operator()
+    }
+
+    /// Has it come over the network?
+    #[must_use]
+    pub fn is_remote(&self) -> bool {
+        self.way == Way::Token
+    }
+
+    /// What was sent with it.
+    ///
+    /// # Errors
+    /// A problem to answer with.
+    pub fn body<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        let bytes: &[u8] = if self.body.is_empty() {
+            b"null"
+        } else {
+            &self.body
+        };
+        serde_json::from_slice(bytes).map_err(|error| not_understood(&error))
+    }
+}
+
+/// What a request is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verb {
+    /// It looks, and changes nothing.
+    Get,
+    /// It may change something.
+    Post,
+}
+
+/// Who asks, according to the kernel or to a token.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Who {
+    /// The user's number. A token that may administer has that of the service, any other token that of no user.
+    pub uid: u32,
+    /// The user and the node, for the log: `anna@b`.
+    pub name: String,
+}
+
+impl Who {
+    /// May this user change things: is it root, or the user that the service runs as?
+    #[must_use]
+    pub fn is_operator(&self) -> bool {
+        is_operator(self.uid)
+    }
+}
+
+pub(super) fn is_operator(uid: u32) -> bool {
+    uid == 0 || uid == nix::unistd::geteuid().as_raw()
+}
+
+impl Ask {
+    /// Is it such a request?
+    #[must_use]
+    pub fn is<R: Request>(&self) -> bool {
+        let verb = match R::METHOD {
+            Method::Get | Method::Stream => Verb::Get,
+            Method::Post => Verb::Post,
+        };
+        self.verb == verb && names(R::PATH, &self.path).is_some()
+    }
+
+    /// What is asked for by such a request.
+    ///
+    /// # Errors
+    /// A problem to answer with.
+    pub fn read<R: Request>(&self) -> Result<R, Problem> {
+        let names = names(R::PATH, &self.path).unwrap_or_default();
+        if self.verb == Verb::Get {
+            let is_strict = self.is_versioned;
+            let text_of = |text| Text { text, is_strict };
+            let mut texts: BTreeMap<&str, Text<'_>> = BTreeMap::new();
+            let query = self.query.iter();
+            texts.extend(query.map(|(name, text)| (name.as_str(), text_of(text.as_str()))));
+            texts.extend(names.into_iter().map(|(name, text)| (name, text_of(text))));
+            let texts = MapDeserializer::<_, TextError>::new(texts.into_iter());
+            return R::deserialize(texts).map_err(|why| not_understood(&why));
+        }
+        if names.is_empty()
+            && let Some(request) = self.body()?
+        {
+            return Ok(request);
+        }
+        let fields: Option<Map<String, Value>> = self.body()?;
+        let mut fields = fields.unwrap_or_default();
+        let names = names.into_iter();
+        fields.extend(names.map(|(name, text)| (name.to_owned(), Value::from(text))));
+        serde_json::from_value(Value::Object(fields)).map_err(|why| not_understood(&why))
+    }
+
+    /// Has this done with what is asked for, or answers why it is not understood.
+    pub(in crate::service) fn with<R: Request>(self, take: impl FnOnce(Self, R)) {
+        match self.read() {
+            Ok(request) => take(self, request),
+            Err(problem) => self.reply.fail(problem),
+        }
+    }
+}
+
+pub(super) fn not_understood(why: &impl std::fmt::Display) -> Problem {
+    Problem::new(
+        code::USAGE,
+        format!("the request is not understood: {why}"),
+        "use the qctl of the same version as the service, or see its documentation",
+    )
+}
+
+/// A text of a path or a query, read as what the request wants there.
+struct Text<'a> {
+    text: &'a str,
+    /// Below `/v1` flags and numbers are checked. On the released paths a flag that is present is true, and what is no number
+    /// counts as 0: programs rely on both.
+    is_strict: bool,
+}
+
+impl IntoDeserializer<'_, TextError> for Text<'_> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+impl<'de> Deserializer<'de> for Text<'_> {
+    type Error = TextError;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
+        visitor.visit_str(self.text)
+    }
+
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
+        match self.text {
+            _ if !self.is_strict => visitor.visit_bool(true),
+            "" | "1" | "true" => visitor.visit_bool(true),
+            "0" | "false" => visitor.visit_bool(false),
+            other => Err(TextError::invalid_value(
+                Unexpected::Str(other),
+                &"true or false",
+            )),
+        }
+    }
+
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
+        match self.text.parse() {
+            Ok(number) => visitor.visit_u64(number),
+            Err(_) if !self.is_strict => visitor.visit_u64(0),
+            Err(_) => Err(TextError::invalid_value(
+                Unexpected::Str(self.text),
+                &"a number",
+            )),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
+        visitor.visit_some(self)
+    }
+
+    serde::forward_to_deserialize_any! {
+        i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char str string bytes byte_buf unit unit_struct newtype_struct
+        seq tuple tuple_struct map struct enum identifier ignored_any
+    }
+}

@@ -1,0 +1,108 @@
+//! What goes back over HTTP: a document, a stream of lines, or a refusal with its status.
+
+use super::{Failed, Problem};
+use hyper::body::{Body, Bytes, Frame, SizeHint};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
+use serde::Serialize;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::sync::mpsc;
+
+/// A problem, and the HTTP status that it is sent with.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    status: StatusCode,
+    problem: Problem,
+}
+
+impl Refusal {
+    pub(super) const fn new(status: StatusCode, problem: Problem) -> Self {
+        Self { status, problem }
+    }
+
+    /// With a more exact status below `/v1`. The released paths keep theirs.
+    pub(super) fn versioned(self, is_versioned: bool, status: StatusCode) -> Self {
+        if is_versioned {
+            Self { status, ..self }
+        } else {
+            self
+        }
+    }
+
+    pub(super) fn into_response(self) -> Response<Sent> {
+        let mut response = document(&Failed {
+            error: self.problem,
+        });
+        *response.status_mut() = self.status;
+        response
+    }
+}
+
+impl From<Problem> for Refusal {
+    fn from(problem: Problem) -> Self {
+        let status = match problem.code {
+            1 => StatusCode::BAD_REQUEST,
+            2 => StatusCode::SERVICE_UNAVAILABLE,
+            33 => StatusCode::GATEWAY_TIMEOUT,
+            105 => StatusCode::NOT_FOUND,
+            112 => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::CONFLICT,
+        };
+        Self { status, problem }
+    }
+}
+
+/// A short document of texts and numbers, which can always be written.
+pub(super) fn document(document: &impl Serialize) -> Response<Sent> {
+    let bytes = serde_json::to_vec(document).unwrap_or_default();
+    response(StatusCode::OK, JSON, Sent::Whole(bytes.into()))
+}
+
+pub(super) const JSON: &str = "application/json";
+pub(super) const LINES: &str = "application/jsonl";
+
+pub(super) fn response(status: StatusCode, kind: &'static str, body: Sent) -> Response<Sent> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let kind = HeaderValue::from_static(kind);
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}
+
+/// What goes back.
+pub(super) enum Sent {
+    /// One document; nothing is left of it when it has gone.
+    Whole(Bytes),
+    /// Lines as they come.
+    Lines(mpsc::Receiver<Bytes>),
+}
+
+impl Body for Sent {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let next = match &mut *self {
+            Self::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
+            Self::Whole(bytes) => Poll::Ready(Some(std::mem::take(bytes))),
+            Self::Lines(lines) => lines.poll_recv(context),
+        };
+        next.map(|next| next.map(|bytes| Ok(Frame::data(bytes))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(self, Self::Whole(bytes) if bytes.is_empty())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Self::Lines(_) => SizeHint::default(),
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! What the service answers with: plain data, shared by the service and its clients.
+
+mod check;
+mod cluster;
+mod event;
+mod metrics;
+mod pulse;
+mod seen;
+
+pub use check::*;
+pub use cluster::*;
+pub use event::*;
+pub use metrics::*;
+pub use pulse::*;
+pub use seen::*;

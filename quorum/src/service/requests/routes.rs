@@ -1,0 +1,68 @@
+//! The requests as values: for the description of the interface, and for finding the request that a path names.
+
+use super::Method;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use std::marker::PhantomData;
+
+/// One request of the interface.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    /// How it is sent.
+    pub method: Method,
+    /// Its path below the version, with fields in braces.
+    pub path: &'static str,
+    /// The name of its type.
+    pub name: &'static str,
+    pub(super) request: fn(&mut SchemaGenerator) -> Schema,
+    pub(super) answer: fn(&mut SchemaGenerator) -> Schema,
+}
+
+/// The field that stands at this place of a path.
+pub(in crate::service) fn field(part: &'static str) -> Option<&'static str> {
+    part.strip_prefix('{')?.strip_suffix('}')
+}
+
+/// The names in a path of this form; none, if it has another one.
+#[cfg(feature = "cluster")]
+pub(in crate::service) fn names<'a>(
+    form: &'static str,
+    path: &'a str,
+) -> Option<Vec<(&'static str, &'a str)>> {
+    let mut names = Vec::new();
+    let mut parts = path.trim_matches('/').split('/');
+    for wanted in form.split('/').skip(1) {
+        let part = parts.next()?;
+        match field(wanted) {
+            Some(field) => names.push((field, part)),
+            None if wanted == part => {}
+            None => return None,
+        }
+    }
+    parts.next().is_none().then_some(names)
+}
+
+/// The schema of a type.
+pub(super) struct SchemaOf<T>(PhantomData<T>);
+
+impl<T: JsonSchema> SchemaOf<T> {
+    pub(super) fn inline(generator: &mut SchemaGenerator) -> Schema {
+        T::json_schema(generator)
+    }
+
+    pub(super) fn reference(generator: &mut SchemaGenerator) -> Schema {
+        generator.subschema_for::<T>()
+    }
+}
+
+/// What stands in for the schema of a type that does not derive one.
+pub(super) trait Undescribed {
+    fn inline(_: &mut SchemaGenerator) -> Schema {
+        Schema::default()
+    }
+
+    fn reference(_: &mut SchemaGenerator) -> Schema {
+        Schema::default()
+    }
+}
+
+impl<T> Undescribed for SchemaOf<T> {}
