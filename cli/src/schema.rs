@@ -19,6 +19,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     schema!("arbitrate"),
     schema!("bench"),
     schema!("cluster-alone"),
+    schema!("cluster-app"),
     schema!("cluster-change"),
     schema!("cluster-check"),
     schema!("cluster-config"),

@@ -10,6 +10,7 @@
 //! | [`keeper`] | keeps commands, and stops or freezes them in time without help |
 //! | [`lun`] | a log's storage on the disk itself, for its owner only |
 //! | [`log`] | the log of a quorum disk: claimed by its owner, parked at a hand-over |
+//! | `client` | for programs that talk to a cluster or run in one; with the feature `client` |
 //! | `kinds` | the types of resources that a cluster knows; with the feature `cluster` |
 //! | `monitor` | keeps many resources, each until its deadline; with the feature `cluster` |
 //! | `service` | the cluster service around its decisions; with the feature `cluster`. Its requests and their client alone: `client` |
@@ -19,6 +20,8 @@
 
 pub mod arbiter;
 pub mod block;
+#[cfg(feature = "client")]
+pub mod client;
 pub mod host;
 pub mod keeper;
 #[cfg(feature = "cluster")]

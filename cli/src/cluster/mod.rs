@@ -20,6 +20,7 @@
 //! | [`times`] | spans and hours as people type them |
 //! | [`status`], [`events`], [`watch`], [`why`], [`plan`] | what is looked at |
 //! | [`console`] | the page in a browser |
+//! | [`app`] | what a script that runs as a group learns about itself |
 //! | [`advice`] | what to do about what is wrong |
 //!
 //! Every verb but `serve`, `create` and `join` asks the service of its own node over a Unix socket, and prints what that
@@ -27,6 +28,7 @@
 
 mod address;
 mod advice;
+pub(crate) mod app;
 mod apply;
 mod change;
 mod check;

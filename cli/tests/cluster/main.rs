@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod another_disk;
+mod apps;
 mod bad_input;
 mod changing;
 mod checking;

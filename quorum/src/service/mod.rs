@@ -39,6 +39,7 @@ pub mod identity;
 pub mod invite;
 #[cfg(feature = "cluster")]
 pub mod node;
+pub(crate) mod published;
 #[cfg(feature = "cluster")]
 mod random;
 pub mod requests;

@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 
 /// From the bottom to the top.
-const LAYERS: [&[&str]; 6] = [
+const LAYERS: [&[&str]; 7] = [
     &["host"],
     &["arbiter", "block", "log", "lun"],
     &["keeper"],
     &["kinds"],
     &["monitor"],
     &["service"],
+    &["client"],
 ];
 
 /// Hidden re-exports that keep a released path working. Nothing in the crate may use those paths.

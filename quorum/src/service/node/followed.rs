@@ -196,6 +196,7 @@ impl Service {
     /// Hands an order on. What has files starts when they are in place: a slow disk holds up nothing else.
     pub(super) fn order_monitor(&mut self, order: Order) {
         if let Order::Start(unit, _) | Order::Stop(unit, _) = &order {
+            self.publish_rights_before_order();
             let name = (unit.group.clone(), unit.resource.clone());
             self.resources.pending_since.insert(name, now());
         }

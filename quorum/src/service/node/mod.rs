@@ -42,6 +42,7 @@ mod prospects;
 mod pulse;
 mod refusals;
 mod repeated;
+mod rights;
 mod seat;
 mod secrets;
 mod telling;
@@ -394,6 +395,7 @@ impl Service {
         // The longest datagram of ours is far below the bound.
         let _too_long = self.net.beats.send_all(datagrams);
         self.keep_copy();
+        self.publish_rights();
     }
 
     /// Keeps what this node's copy has taken since, and lets the network know who belongs to the cluster.
@@ -427,6 +429,7 @@ impl Service {
             self.journal.tell(happening);
         }
         self.stored.position = position;
+        self.resources.rights.outdate();
         self.alerts.know(copy.database());
         if let Some(name) = self.node.name_of(self.me) {
             let views = self.node.views();

@@ -17,6 +17,7 @@ use super::parts::{Callers, Net, Resources, Stored};
 use super::people::People;
 use super::refusals::Refusals;
 use super::repeated::Repeated;
+use super::rights::Rights;
 use super::watches::Watches;
 use super::{Letter, Places, Seat, Service, network, networks, telling};
 use crate::service::admin::{AdminServer, AdminSettings, AdminStartError};
@@ -210,6 +211,7 @@ impl Service {
             resources: Resources {
                 monitors,
                 held,
+                rights: Rights::open(&places.run),
                 fitness,
                 follower,
                 adoption,

@@ -10,6 +10,7 @@ use super::held::Held;
 use super::lives::Lives;
 use super::monitors::Monitors;
 use super::refusals::Refusals;
+use super::rights::Rights;
 use super::watches::Watches;
 use crate::kinds::address::OnHost;
 use crate::service::admin::AdminServer;
@@ -38,6 +39,7 @@ pub(super) struct Net {
 pub(super) struct Resources {
     pub(super) monitors: Monitors,
     pub(super) held: Held,
+    pub(super) rights: Rights,
     pub(super) fitness: Fitness,
     pub(super) follower: Follower,
     /// None for a node whose folders are not the host's: it must leave the host's systemd alone.

@@ -7,6 +7,7 @@ use super::Surroundings;
 use crate::kinds::worker::{CHARGE, Charge, ROLE};
 use crate::kinds::{COMMAND, Place, Trouble, about, argv, notifies};
 use crate::monitor::Start;
+use crate::service::published::fence;
 use quorum_core::Instant;
 use quorum_core::resource::{Checks, Restart, Spec, Unit};
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ pub(super) fn start(
         ("QCTL_NODE", &around.node),
         ("QCTL_GROUP", &unit.group),
         ("QCTL_RESOURCE", &unit.resource),
+        ("QCTL_FENCE", &fence(unit.assignment).to_string()),
     ]
     .into_iter()
     .map(|(name, value)| (name.to_owned(), value.clone()))

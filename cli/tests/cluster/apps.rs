@@ -1,0 +1,109 @@
+//! Programs that know that they run in a cluster.
+
+use crate::world::{World, until};
+use nix::sys::signal::{Signal, kill};
+use quorum::client::App;
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+#[test]
+fn a_program_learns_of_its_move_and_its_successor_has_a_higher_number() {
+    let world = World::cluster(&["a", "b"]);
+    let (qctl, file) = (env!("CARGO_BIN_EXE_qctl"), world.file("shop"));
+    let script = format!(
+        "exec >> {}; trap 'echo $QCTL_NODE $({qctl} app notice); exit' TERM; \
+         {qctl} app right > /dev/null && echo $QCTL_NODE $QCTL_FENCE $({qctl} app fence); \
+         while :; do sleep 0.05; done",
+        file.display()
+    );
+    let lines = |count: usize| {
+        until("the script to write", || {
+            let text = std::fs::read_to_string(&file).unwrap_or_default();
+            let lines: Vec<String> = text.lines().map(str::to_owned).collect();
+            (lines.len() >= count).then_some(lines)
+        })
+    };
+    let create = [
+        "group", "create", "shop", "--prefer", "a", "--", "sh", "-c", &script,
+    ];
+    world.run("a", &create).done();
+    lines(1);
+    let first = App::of_group(&world.file("a").join("run"), "shop").unwrap();
+    assert_eq!(first.right().notice, None);
+    assert_eq!(world.run("a", &["app", "notice", "--group=shop"]).code, 36);
+    assert_eq!(
+        world
+            .run("a", &["app", "right", "--group=shop", "--for=1h"])
+            .code,
+        36
+    );
+    world
+        .run("b", &["app", "right", "--group=shop"])
+        .refused(36, "does not run on this machine");
+
+    world.run("a", &["group", "move", "shop", "b"]).done();
+    lines(3);
+    world.run("a", &["group", "move", "shop", "a"]).done();
+    lines(5);
+    assert_eq!(
+        first.right().until,
+        None,
+        "the group is back, under another assignment"
+    );
+    world.run("a", &["group", "restart", "shop"]).done();
+    lines(7);
+    world.run("a", &["group", "stop", "shop"]).done();
+    let lines = lines(8);
+    let notices: Vec<&String> = lines.iter().skip(1).step_by(2).collect();
+    assert_eq!(notices, ["a move b", "b move a", "a restart", "a stop"]);
+    let fence = |line: &String| {
+        let words: Vec<&str> = line.split(' ').collect();
+        assert_eq!(words[1], words[2], "{line}");
+        words[1].parse::<u64>().unwrap()
+    };
+    let fences: Vec<u64> = lines.iter().step_by(2).map(fence).collect();
+    assert_eq!(fences[0], first.fence());
+    assert!(fences.is_sorted_by(|one, next| one < next), "{fences:?}");
+}
+
+#[test]
+fn the_right_ends_without_the_service_and_settings_are_watched_across_its_restart() {
+    let world = World::cluster(&["a"]);
+    world.create_witness("a", "shop").done();
+    world
+        .run(
+            "a",
+            &["config", "set", "apps/shop/rate=1", "apps/shops/rate=9"],
+        )
+        .done();
+    let app = App::of_group(&world.file("a").join("run"), "shop").unwrap();
+    let is_proved = || app.right().lasts(Duration::ZERO);
+    assert_eq!(
+        Vec::from_iter(app.settings("shop").unwrap()),
+        [("rate".into(), "1".into())]
+    );
+    let (seen, changes) = channel();
+    let watcher = app.clone();
+    let watcher = std::thread::spawn(move || {
+        watcher.watch_settings("shop", |settings| {
+            seen.send(settings.get("rate").cloned()).is_ok() && !settings.is_empty()
+        })
+    });
+    assert_eq!(changes.recv().unwrap().as_deref(), Some("1"));
+
+    until("the right to be proved", || is_proved().then_some(()));
+    kill(world.service("a").unwrap(), Signal::SIGSTOP).unwrap();
+    until("the right to end", || (!is_proved()).then_some(()));
+    assert!(app.right().until.is_some(), "the assignment is not over");
+    world.kill_service("a");
+    let _service = world.serve("a");
+    until("the right to be proved again", || is_proved().then_some(()));
+
+    world
+        .run("a", &["config", "set", "apps/shop/rate=2"])
+        .done();
+    assert!(changes.iter().any(|rate| rate.as_deref() == Some("2")));
+    world.run("a", &["config", "delete", "apps/shop"]).done();
+    assert_eq!(changes.recv().unwrap(), None);
+    watcher.join().unwrap().unwrap();
+}

@@ -1,0 +1,241 @@
+//! For programs that talk to a cluster, and for those that run in one as a group.
+//!
+//! [`App`] is the view of a program that the cluster has started: its settings, its right to run, and notice of a move.
+//! [`AdminClient`] sends any of the [`requests`].
+//!
+//! ```no_run
+//! use quorum::client::App;
+//! use std::time::Duration;
+//!
+//! let app = App::from_environment()?;
+//! let limit = app.settings("shop")?.remove("limit");
+//! if app.right().lasts(Duration::from_millis(100)) {
+//!     println!("write with the fencing number {}, up to {limit:?}", app.fence());
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+pub use crate::service::admin::{AdminClient, AdminError, Problem};
+pub use crate::service::published::Notice;
+pub use crate::service::{documents, requests};
+
+use crate::host::now;
+use crate::service::documents::Seen;
+use crate::service::published::{self, Assigned};
+use crate::service::requests::{GetConfig, WatchConfig};
+use quorum_core::Instant;
+use quorum_core::views::check_name;
+use std::collections::BTreeMap;
+use std::env;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
+
+/// The service answers from its own copy within this time.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// A service that is restarting is tried again at this interval.
+const RECONNECT: Duration = Duration::from_millis(200);
+
+/// Waiting for a notice reads the files at this interval.
+const NOTICE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Names below `apps/APPLICATION/`, with their values.
+pub type Settings = BTreeMap<String, String>;
+
+/// A program in a group, under one assignment of that group to this node.
+#[derive(Clone, Debug)]
+pub struct App {
+    group: String,
+    fence: u64,
+    rights: PathBuf,
+    client: AdminClient,
+}
+
+/// Why a program is not part of a group.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AppError {
+    /// Its environment names no group.
+    #[error("this program was not started by the cluster: QCTL_GROUP is not set")]
+    NoGroup,
+    /// The group is not assigned to this node.
+    #[error("the group {0:?} does not run on this machine")]
+    NotHere(String),
+}
+
+/// The right to run, as it was when it was read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Right {
+    /// Until then the group starts nowhere else unless it has stopped here, on the clock of [`now`]. None: the assignment is over.
+    pub until: Option<Instant>,
+    /// Why the group is about to be stopped here. It is published before any of its resources is told to stop.
+    pub notice: Option<Notice>,
+}
+
+impl Right {
+    /// How much of it is left now. Zero: it is not proved, though it may be again unless the assignment is over.
+    #[must_use]
+    pub fn left(&self) -> Duration {
+        self.until
+            .map_or(Duration::ZERO, |until| until.saturating_since(now()))
+    }
+
+    /// Is it proved for longer than this, from now on?
+    #[must_use]
+    pub fn lasts(&self, span: Duration) -> bool {
+        self.left() > span
+    }
+}
+
+impl App {
+    /// The program that the cluster has started with `QCTL_GROUP` in its environment.
+    ///
+    /// # Errors
+    /// [`AppError`].
+    pub fn from_environment() -> Result<Self, AppError> {
+        let group = env::var("QCTL_GROUP").map_err(|_unset| AppError::NoGroup)?;
+        let played = env::var_os("QCTL_HOST_FILES").map(|folder| Path::new(&folder).join("run"));
+        Self::of_group(&played.unwrap_or_else(|| "/run/qctl".into()), &group)
+    }
+
+    /// A program of this group, on the node whose sockets are in `run`: usually `/run/qctl`. It belongs to the assignment that
+    /// its environment names, or else to the present one.
+    ///
+    /// # Errors
+    /// [`AppError::NotHere`].
+    pub fn of_group(run: &Path, group: &str) -> Result<Self, AppError> {
+        let not_here = || AppError::NotHere(group.to_owned());
+        check_name(group).map_err(|_why| not_here())?;
+        let rights = run.join(published::FOLDER);
+        let is_own = env::var("QCTL_GROUP").is_ok_and(|own| own == group);
+        let given = env::var("QCTL_FENCE").ok().filter(|_| is_own);
+        let given = given.and_then(|text| text.parse().ok());
+        let fence = given.or_else(|| Some(assigned(&rights, group)?.fence));
+        Ok(Self {
+            group: group.to_owned(),
+            fence: fence.ok_or_else(not_here)?,
+            client: AdminClient::new(&run.join("qctl.sock")),
+            rights,
+        })
+    }
+
+    /// Its group.
+    #[must_use]
+    pub fn group(&self) -> &str {
+        &self.group
+    }
+
+    /// A number that is higher for every later start of the group, on any node. A store that remembers the highest one that it
+    /// has seen, and refuses lower ones, is safe from a late writer whatever the clocks do.
+    #[must_use]
+    pub const fn fence(&self) -> u64 {
+        self.fence
+    }
+
+    /// Reads the right to run from two small files in memory. It sends no request, so it works while the service hangs or restarts.
+    #[must_use]
+    pub fn right(&self) -> Right {
+        // The end is read first: see the module `published`.
+        let until = File::open(self.rights.join(published::UNTIL)).ok();
+        let until = until.as_ref().and_then(published::read_until);
+        let own = assigned(&self.rights, &self.group).filter(|one| one.fence == self.fence);
+        Right {
+            until: own.as_ref().map(|_| until.unwrap_or(Instant::ZERO)),
+            notice: own.and_then(|one| one.notice),
+        }
+    }
+
+    /// Waits until there is a notice, or the assignment is over.
+    #[must_use]
+    pub fn wait_for_notice(&self) -> Right {
+        loop {
+            let right = self.right();
+            if right.notice.is_some() || right.until.is_none() {
+                return right;
+            }
+            sleep(NOTICE_INTERVAL);
+        }
+    }
+
+    /// The settings below `apps/APPLICATION/`.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub fn settings(&self, application: &str) -> Result<Settings, AdminError> {
+        let below = format!("apps/{application}");
+        let values = self.client.ask(
+            &GetConfig {
+                below: below.clone(),
+            },
+            ANSWER_MAX,
+        )?;
+        Ok(relative(&below, &values))
+    }
+
+    /// Calls `each` with all of those settings, now and after every change, until it returns false. It goes on across restarts
+    /// of the service.
+    ///
+    /// # Errors
+    /// [`AdminError`], for anything other than a service that is away.
+    pub fn watch_settings(
+        &self,
+        application: &str,
+        mut each: impl FnMut(&Settings) -> bool,
+    ) -> Result<(), AdminError> {
+        let mut watch = WatchConfig {
+            below: format!("apps/{application}"),
+            after: None,
+        };
+        let mut values = Settings::new();
+        loop {
+            match self.client.follow(&watch) {
+                Ok(changes) => {
+                    for seen in changes.map_while(Result::ok) {
+                        watch.after = Some(apply(&mut values, seen));
+                        if !each(&relative(&watch.below, &values)) {
+                            return Ok(());
+                        }
+                    }
+                }
+                Err(AdminError::NotRunning(_) | AdminError::Broken(_)) => {}
+                Err(why) => return Err(why),
+            }
+            sleep(RECONNECT);
+        }
+    }
+
+    /// The service of this node, for any other request.
+    #[must_use]
+    pub const fn client(&self) -> &AdminClient {
+        &self.client
+    }
+}
+
+fn assigned(rights: &Path, group: &str) -> Option<Assigned> {
+    serde_json::from_slice(&fs::read(rights.join(group)).ok()?).ok()
+}
+
+/// Applies one line of a watch, and returns its position.
+fn apply(values: &mut Settings, seen: Seen) -> String {
+    let is_deleted = |key: &str| {
+        let mut rests = seen
+            .deleted
+            .iter()
+            .filter_map(|above| key.strip_prefix(above.as_str()));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    values.retain(|key, _| !seen.anew && !is_deleted(key));
+    values.extend(seen.set);
+    seen.position
+}
+
+fn relative(above: &str, values: &Settings) -> Settings {
+    let named = values.iter().filter_map(|(key, value)| {
+        let name = key.strip_prefix(above)?.strip_prefix('/')?;
+        Some((name.to_owned(), value.clone()))
+    });
+    named.collect()
+}

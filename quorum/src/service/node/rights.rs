@@ -1,0 +1,183 @@
+//! Publishes this node's right to run its groups, for the programs in them.
+//!
+//! Invariants:
+//! * the published end never exceeds the lease;
+//! * after a gap it moves on only under a lease whose position the copy has applied, since groups may have been given away;
+//! * it does not move while the file of a group is out of date.
+
+use super::{Service, telling};
+use crate::host::now;
+use crate::service::published::{self, Assigned, Notice, fence};
+use quorum_core::Instant;
+use quorum_core::ids::Position;
+use quorum_core::views::{Group, Views};
+use std::collections::BTreeMap;
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+/// The files, and what they hold. They outlive the service, as the groups do.
+#[derive(Debug)]
+pub(super) struct Rights {
+    folder: PathBuf,
+    until_file: Option<File>,
+    until: Instant,
+    /// None for a file that an earlier life of the service has written.
+    groups: BTreeMap<String, Option<Assigned>>,
+    /// The copy has been current in this life. Before that it may be older than the files.
+    is_trusted: bool,
+    /// The position that the files of the groups were written at, unless the cluster has changed since.
+    written: Option<Position>,
+    has_failed: bool,
+}
+
+impl Rights {
+    /// Goes on with the files below this folder.
+    pub(super) fn open(run: &Path) -> Self {
+        let folder = run.join(published::FOLDER);
+        let names = fs::read_dir(&folder).into_iter().flatten().flatten();
+        let names = names.filter_map(|entry| entry.file_name().into_string().ok());
+        let groups = names.filter(|name| !name.starts_with('.'));
+        let until = File::open(folder.join(published::UNTIL)).ok();
+        Self {
+            until: until
+                .as_ref()
+                .and_then(published::read_until)
+                .unwrap_or(Instant::ZERO),
+            groups: groups.map(|name| (name, None)).collect(),
+            folder,
+            until_file: None,
+            is_trusted: false,
+            written: None,
+            has_failed: false,
+        }
+    }
+
+    /// The cluster has changed.
+    pub(super) const fn outdate(&mut self) {
+        self.written = None;
+    }
+
+    /// Moves the end on to that of the lease. `is_current`: the copy has applied the position of a lease that lasts.
+    fn prolong(&mut self, now: Instant, until: Instant, is_current: bool) -> io::Result<()> {
+        if until <= self.until || !(is_current || now < self.until) {
+            return Ok(());
+        }
+        let file = match self.until_file.take() {
+            Some(file) => file,
+            None => self.create(published::UNTIL)?,
+        };
+        published::write_until(self.until_file.insert(file), until)?;
+        self.until = until;
+        Ok(())
+    }
+
+    fn write_groups(&mut self, groups: BTreeMap<String, Assigned>) -> io::Result<()> {
+        for gone in self
+            .groups
+            .keys()
+            .filter(|name| !groups.contains_key(*name))
+        {
+            match fs::remove_file(self.folder.join(gone)) {
+                Err(why) if why.kind() != ErrorKind::NotFound => return Err(why),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        self.groups.retain(|name, _| groups.contains_key(name));
+        for (name, assigned) in groups {
+            if self.groups.get(&name).and_then(Option::as_ref) != Some(&assigned) {
+                let mut file = self.create(".new")?;
+                file.set_len(0)?;
+                io::Write::write_all(&mut file, &serde_json::to_vec(&assigned)?)?;
+                fs::rename(self.folder.join(".new"), self.folder.join(&name))?;
+                self.groups.insert(name, Some(assigned));
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens a file that every user may read, whatever the umask is.
+    fn create(&self, name: &str) -> io::Result<File> {
+        fs::create_dir_all(&self.folder)?;
+        fs::set_permissions(&self.folder, Permissions::from_mode(0o755))?;
+        let mut options = File::options();
+        let file = options
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.folder.join(name))?;
+        file.set_permissions(Permissions::from_mode(0o644))?;
+        Ok(file)
+    }
+}
+
+impl Service {
+    /// Brings the files up to date with the copy before a resource starts or stops, so that it finds its notice.
+    pub(super) fn publish_rights_before_order(&mut self) {
+        if self.resources.rights.written != Some(self.node.copy().position()) {
+            self.resources.rights.outdate();
+        }
+        self.publish_rights();
+    }
+
+    /// Brings the files up to date with the lease, and with the copy if the cluster has changed.
+    pub(super) fn publish_rights(&mut self) {
+        let (now, lease, rights) = (now(), self.node.lease(), &mut self.resources.rights);
+        rights.is_trusted |= lease.acts(now);
+        let mut published = Ok(());
+        if rights.is_trusted && rights.written.is_none() {
+            let own = self.node.name_of(self.me).unwrap_or_default();
+            published = rights.write_groups(assigned_to(own, self.node.views()));
+            rights.written = published.is_ok().then(|| self.node.copy().position());
+        }
+        let published =
+            published.and_then(|()| rights.prolong(now, lease.runs_until, lease.acts(now)));
+        let had_failed = std::mem::replace(&mut rights.has_failed, published.is_err());
+        if let (Err(why), false) = (published, had_failed) {
+            let why = format!(
+                "programs cannot check their right to run: {}: {why}",
+                rights.folder.display()
+            );
+            self.journal.tell(telling::trouble("state", why));
+        }
+    }
+}
+
+fn assigned_to(node: &str, views: &Views) -> BTreeMap<String, Assigned> {
+    let assigned = |group: &Group| {
+        let assignment = group.assignment.as_ref().filter(|one| one.node == node)?;
+        let notice = assignment.released.then(|| match &group.target {
+            _ if !group.wanted || group.deleting || views.cluster.stopped => Notice::Stop,
+            Some(target) if target == node => Notice::Restart,
+            target => Notice::Move { to: target.clone() },
+        });
+        let fence = fence(assignment.at);
+        Some((group.name.clone(), Assigned { fence, notice }))
+    };
+    views.groups.values().filter_map(assigned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Rights;
+    use quorum_core::Instant;
+    use std::time::Duration;
+
+    #[test]
+    fn a_right_that_has_lapsed_comes_back_only_with_a_current_copy() {
+        let run = std::env::temp_dir().join(format!("qctl-rights-{}", std::process::id()));
+        let at = |seconds| Instant::since_zero(Duration::from_secs(seconds));
+        let prolonged = |now, until, is_current| {
+            Rights::open(&run)
+                .prolong(at(now), at(until), is_current)
+                .unwrap();
+            Rights::open(&run).until
+        };
+        assert_eq!(prolonged(1, 3, true), at(3));
+        assert_eq!(prolonged(2, 4, false), at(4), "without a gap");
+        assert_eq!(prolonged(5, 7, false), at(4), "after a gap");
+        assert_eq!(prolonged(6, 8, true), at(8));
+        std::fs::remove_dir_all(run).unwrap();
+    }
+}
