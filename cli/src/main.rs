@@ -128,6 +128,8 @@ enum Command {
     Plan(cluster::plan::Args),
     /// Show the cluster in a browser, and start, stop and move groups there
     Console(cluster::console::Args),
+    /// Let other machines reach the cluster over HTTPS, with tokens
+    Access(cluster::access::Args),
     /// For scripts that run as a group: the right to run, notice of a move
     App(cluster::app::Args),
     /// Be a node of the cluster: what systemd runs
@@ -168,6 +170,7 @@ impl Command {
             Self::Why(args) => args.run(context),
             Self::Plan(args) => args.run(context),
             Self::Console(args) => args.run(context),
+            Self::Access(args) => args.run(context),
             Self::App(args) => args.run(context),
             Self::Serve(args) => args.run(context),
             Self::Pacemaker(args) => args.run(context),

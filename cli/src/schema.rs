@@ -18,6 +18,7 @@ macro_rules! schema {
 const SCHEMAS: &[(&str, &str)] = &[
     schema!("arbitrate"),
     schema!("bench"),
+    schema!("cluster-access"),
     schema!("cluster-alone"),
     schema!("cluster-app"),
     schema!("cluster-change"),
@@ -40,6 +41,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     schema!("cluster-recover"),
     schema!("cluster-resources"),
     schema!("cluster-status"),
+    schema!("cluster-token"),
     schema!("cluster-watch"),
     schema!("cluster-why"),
     schema!("common"),

@@ -20,12 +20,14 @@
 //! | [`times`] | spans and hours as people type them |
 //! | [`status`], [`events`], [`watch`], [`why`], [`plan`] | what is looked at |
 //! | [`console`] | the page in a browser |
+//! | [`access`] | HTTPS for other machines, and its tokens |
 //! | [`app`] | what a script that runs as a group learns about itself |
 //! | [`advice`] | what to do about what is wrong |
 //!
 //! Every verb but `serve`, `create` and `join` asks the service of its own node over a Unix socket, and prints what that
 //! returns.
 
+pub(crate) mod access;
 mod address;
 mod advice;
 pub(crate) mod app;

@@ -68,19 +68,26 @@ impl Target {
 
     /// Is it such a request?
     pub(super) fn is<R: Request>(&self) -> bool {
-        self.fits(R::METHOD, R::PATH)
+        self.fits(R::METHOD, R::PATH, &self.path)
     }
 
-    /// The requests of the interface that it can be.
+    /// The requests of the interface that it can be, or be a dry run of.
     pub(super) fn routes(&self) -> impl Iterator<Item = &'static Route> {
         ROUTES
             .iter()
-            .filter(|route| self.fits(route.method, route.path))
+            .filter(|route| self.fits(route.method, route.path, self.route_path()))
     }
 
-    fn fits(&self, method: requests::Method, form: &'static str) -> bool {
+    /// The path without the mark of a dry run, which needs the same right as its change.
+    pub(super) fn route_path(&self) -> &str {
+        let change = self.path.strip_prefix(requests::DRY_RUN);
+        let change = change.filter(|change| self.verb == Verb::Post && change.starts_with('/'));
+        change.unwrap_or(&self.path)
+    }
+
+    fn fits(&self, method: requests::Method, form: &'static str, path: &str) -> bool {
         (method == requests::Method::Post) == (self.verb == Verb::Post)
-            && names(form, &self.path).is_some()
+            && names(form, path).is_some()
     }
 
     /// The refusal of a path that the interface does not have.

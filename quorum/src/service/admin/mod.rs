@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Invariants:
-//! * who asks is told by the kernel, and by nothing in the request;
+//! * who asks is reported by the kernel, and by nothing in the request; over the network (`https`), by a token;
 //! * every request ends: with its answer, or when the time of its sender is over;
 //! * requests, connections, streams and their lengths are bounded.
 
@@ -20,6 +20,8 @@ mod client;
 mod desk;
 mod dry_run;
 #[cfg(feature = "cluster")]
+mod https;
+#[cfg(feature = "cluster")]
 mod reply;
 #[cfg(feature = "cluster")]
 mod response;
@@ -30,6 +32,10 @@ mod typed;
 #[cfg(feature = "cluster")]
 pub use ask::{Ask, Verb, Who};
 pub use client::{AdminClient, AdminError, Lines};
+#[cfg(feature = "cluster")]
+pub(super) use https::{HttpsServer, Listen, Policy, Token};
+#[cfg(feature = "cluster")]
+pub use https::{new_token, token_hash};
 #[cfg(feature = "cluster")]
 pub use reply::{Envelope, Gone, LineWriter, Reply};
 #[cfg(feature = "cluster")]

@@ -25,6 +25,7 @@ mod tls;
 pub use beats::{Beat, BeatEvent, Beats, Outgoing};
 pub use guest::{Guest, JoinError, join};
 pub use records::{NotSent, RecordEvent, Records};
+pub(super) use tls::provider;
 
 use super::identity::Fingerprint;
 use quorum_core::ids::NodeNumber;

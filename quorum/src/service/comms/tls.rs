@@ -30,7 +30,7 @@ pub(super) const JOIN: &[u8] = b"qctl-join/1";
 /// What is wrong with a key or a setting, in the library's words.
 pub(super) type Text = String;
 
-fn provider() -> Arc<CryptoProvider> {
+pub(in crate::service) fn provider() -> Arc<CryptoProvider> {
     #[expect(
         deprecated,
         reason = "it has no post-quantum algorithms; the one that has them wants a C++ toolchain to build"

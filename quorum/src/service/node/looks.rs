@@ -4,8 +4,9 @@ use super::people::only_root;
 use super::{Service, clock, networks, secrets, view};
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{
-    ExportConfig, GetCheck, GetConfig, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus,
-    GetWaiting, PlanDiskFails, PlanNetworkFails, PlanNodeFails, SeeDisk, Waits, WatchConfig,
+    ExportConfig, GetAccess, GetCheck, GetConfig, GetEvents, GetMetrics, GetNetworks, GetPulse,
+    GetStatus, GetWaiting, PlanDiskFails, PlanNetworkFails, PlanNodeFails, SeeDisk, Waits,
+    WatchConfig,
 };
 use quorum_core::change::code;
 use quorum_core::ids::Position;
@@ -41,6 +42,8 @@ impl Service {
                 let waits_for = self.people.waits_for(&by);
                 ask.reply.answer(Waits { waits_for });
             });
+        } else if ask.is::<GetAccess>() {
+            self.show_access(ask);
         } else if ask.is::<GetCheck>() {
             self.survey(ask);
         } else if ask.is::<SeeDisk>() {

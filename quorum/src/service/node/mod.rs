@@ -10,6 +10,7 @@
 //!
 //! Nothing that a lease depends on waits here for a disk, a name server or a program: each of those has a thread of its own.
 
+mod access;
 mod adoption;
 mod alerts;
 mod beforehand;
@@ -217,6 +218,7 @@ impl Service {
         if self.seat.without_disk {
             self.ask_quorum_disk();
         }
+        self.apply_access();
         self.carry_out();
         while !self.asked_to_stop {
             let letter = self.mailbox.recv_timeout(self.idle());
@@ -254,7 +256,7 @@ impl Service {
             }
         }
         // Nobody is answered any more: whoever finds the new seat waits for the new life.
-        drop(self.callers.admin);
+        drop((self.callers.https, self.callers.admin));
         if let Some(Err(why)) = self.next_seat.map(|seat| seat.write(&self.state)) {
             let trouble = telling::trouble("state", why.to_string());
             self.journal.tell(trouble);
@@ -435,6 +437,7 @@ impl Service {
             let views = self.node.views();
             self.resources.fitness.know(&self.seat.name, name, views);
         }
+        self.apply_access();
         self.follow_files();
         let groups = self.node.views().groups.values();
         let held = groups.filter(|group| group.held).map(|group| &group.name);

@@ -60,6 +60,7 @@ impl Service {
         self.look_for_links(&on_host);
         self.net.on_host = on_host;
         self.look_at_networks();
+        self.apply_access();
     }
 
     /// How this node stands in each network: by its interfaces, and by who is heard there.

@@ -19,8 +19,8 @@ use super::refusals::Refusals;
 use super::repeated::Repeated;
 use super::rights::Rights;
 use super::watches::Watches;
-use super::{Letter, Places, Seat, Service, network, networks, telling};
-use crate::service::admin::{AdminServer, AdminSettings, AdminStartError};
+use super::{Letter, Places, Seat, Service, access, network, networks, telling};
+use crate::service::admin::{AdminServer, AdminSettings, AdminStartError, HttpsServer};
 use crate::service::comms::{BeatEvent, Beats, CommsError, Peers, Records};
 use crate::service::disk;
 use crate::service::events::Journal;
@@ -176,6 +176,14 @@ impl Service {
         let store_writer = StoreWriter::start(store, copy.database().clone(), move |notice| {
             to.tell(telling::of_store(&notice));
         })?;
+        let (to, events) = (letters.clone(), journal.clone());
+        let https = HttpsServer::start(
+            places.config.clone(),
+            move |ask| drop(to.send(Letter::Ask(Box::new(ask)))),
+            move |listening| {
+                events.tell(access::event(listening));
+            },
+        )?;
         let settings = AdminSettings {
             socket: places.socket(),
             mode: 0o666,
@@ -219,6 +227,7 @@ impl Service {
             },
             callers: Callers {
                 admin,
+                https,
                 company: Company::default(),
                 surveys: Surveys::default(),
                 gathered: super::pulse::Gathered::default(),

@@ -13,7 +13,7 @@ use super::refusals::Refusals;
 use super::rights::Rights;
 use super::watches::Watches;
 use crate::kinds::address::OnHost;
-use crate::service::admin::AdminServer;
+use crate::service::admin::{AdminServer, HttpsServer};
 use crate::service::comms::{Beats, Peers, Records};
 use crate::service::invite::Invitations;
 use crate::service::store::StoreWriter;
@@ -52,6 +52,7 @@ pub(super) struct Resources {
 pub(super) struct Callers {
     /// Dropping it closes the socket.
     pub(super) admin: AdminServer,
+    pub(super) https: HttpsServer,
     pub(super) company: Company,
     pub(super) surveys: Surveys,
     /// The version and the memory of each machine, for the pulse.

@@ -5,7 +5,7 @@ mod goals;
 use super::changes::{Goal, change};
 use super::documents::Changed;
 use super::joining::Early;
-use super::{Service, dry_run, late};
+use super::{Service, access, dry_run, late};
 use crate::host::now;
 use crate::service::admin::{Ask, Envelope, Outcome, Problem, Reply, Verb as Method};
 use crate::service::comms::Guest;
@@ -160,6 +160,9 @@ impl People {
 
 impl Service {
     pub(super) fn ask(&mut self, ask: Ask) {
+        if let Some(problem) = self.remote_refusal(&ask) {
+            return ask.reply.fail(problem);
+        }
         match ask.verb {
             Method::Get => self.look(ask),
             Method::Post if !ask.may_change() => ask.reply.fail(only_root()),
@@ -187,7 +190,8 @@ impl Service {
         if self.is_put_out() {
             return ask.reply.fail(self.put_out());
         }
-        match change(&ask) {
+        let of_access = self.change_of_access(&ask).map(|verb| Ok((verb?, None)));
+        match of_access.unwrap_or_else(|| change(&ask)) {
             Ok((verb, goal)) => match self.wanted_by(&verb) {
                 Ok(Some(wanted)) => self.ask_beforehand(ask, wanted),
                 Ok(None) => self.make(ask, verb, goal, Vec::new()),
@@ -218,7 +222,10 @@ impl Service {
             return self.dry_run(ask, Change { verb, only_at }, remarks);
         }
         let patient = !terms.at_once;
-        let reason = terms.reason;
+        let reason = Some(terms.reason).filter(|reason| !reason.is_empty());
+        let reason = reason
+            .or_else(|| access::default_reason(&ask))
+            .unwrap_or_default();
         let command = late::command(&ask.who.name, &ask.path);
         let request = self.request(verb, ask.who.name.clone(), reason, patient, only_at);
         let whom = Whom::Person(ask.reply, ask.until);

@@ -22,7 +22,8 @@ pub fn is_secret(parameter: &str) -> bool {
 pub(super) fn hide(values: &mut BTreeMap<String, String>) {
     for (key, value) in values {
         let parameter = key.rsplit_once("/parameters/").map(|(_, name)| name);
-        if parameter.is_some_and(is_secret) {
+        let is_hash_of_token = key.starts_with("tokens/") && key.ends_with("/sha256");
+        if parameter.is_some_and(is_secret) || is_hash_of_token {
             HIDDEN.clone_into(value);
         }
     }
@@ -50,6 +51,7 @@ mod tests {
             ("groups/db/resources/server/parameters/test_passwd", HIDDEN),
             ("alerts/mail/parameters/SMTP_PASSWORD", HIDDEN),
             ("groups/db/resources/server/parameters/user", "x"),
+            ("tokens/anna/sha256", HIDDEN),
             ("apps/password", "x"),
         ];
         let key = |(key, _): &(&str, &str)| ((*key).to_owned(), "x".to_owned());

@@ -75,3 +75,109 @@ impl fmt::Debug for LogIn {
 /// Ends the session, and returns whose it was. Only over HTTPS.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LogOut {}
+
+/// Returns whether the nodes answer over HTTPS, and the tokens that they accept.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct GetAccess {}
+
+/// Access over the network, as one node knows it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Access {
+    /// The node that was asked.
+    pub seen_by: String,
+    /// The settings for all nodes; none while access is closed.
+    pub open: Option<OpenAccess>,
+    /// What this node has made of them; none until it has tried.
+    pub listening: Option<Listening>,
+    /// The tokens, without their secrets.
+    pub tokens: Vec<Grant>,
+}
+
+/// Where one node answers over HTTPS.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Listening {
+    /// One for each address.
+    pub urls: Vec<String>,
+    /// The SHA-256 of its certificate.
+    pub fingerprint: Option<String>,
+    /// What does not work.
+    pub troubles: Vec<String>,
+}
+
+/// A token, without its secret.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Grant {
+    /// Whose it is.
+    pub name: String,
+    /// What it may do.
+    pub may: May,
+    /// The groups that it may operate. Empty: its right is not limited to groups.
+    pub groups: Vec<String>,
+    /// When it expires, in UTC.
+    pub until: Option<String>,
+    /// That time has passed.
+    pub expired: bool,
+}
+
+/// Makes every node answer over HTTPS, replacing any earlier settings.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct OpenAccess {
+    /// The TCP port.
+    pub port: u16,
+    /// Listen only in this network; without it, on the addresses that the nodes use for each other.
+    pub network: Option<String>,
+    /// Further host names for the nodes' own certificates.
+    pub hosts: Vec<String>,
+    /// The absolute path of a certificate chain in PEM, on every node; without it, each node makes its own.
+    pub certificate: Option<String>,
+    /// The absolute path of its private key.
+    pub key: Option<String>,
+}
+
+impl OpenAccess {
+    /// The port that follows the two which the nodes use for each other.
+    pub const PORT: u16 = 3345;
+}
+
+impl Default for OpenAccess {
+    fn default() -> Self {
+        Self {
+            port: Self::PORT,
+            network: None,
+            hosts: Vec::new(),
+            certificate: None,
+            key: None,
+        }
+    }
+}
+
+/// Stops answering over HTTPS. The tokens are kept.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CloseAccess {}
+
+/// Accepts a token from now on.
+///
+/// The caller makes the token: `qctl_` and 32 random bytes in URL-safe base 64. Only its hash is sent.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GrantAccess {
+    /// Whose token it is.
+    pub name: String,
+    /// The SHA-256 of the token, in lower-case hexadecimal digits.
+    pub sha256: String,
+    /// What it may do.
+    pub may: May,
+    /// With `operate`: only these groups.
+    #[serde(default)]
+    pub groups: Vec<String>,
+    /// It expires after this time.
+    #[serde(default)]
+    pub for_ms: Option<u64>,
+}
+
+/// Ends a token, with its sessions.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RevokeAccess {
+    /// The name of the token.
+    pub name: String,
+}

@@ -22,7 +22,10 @@ mod routes;
 #[cfg(feature = "cluster")]
 mod seat;
 
-pub use access::{Caller, GetDescription, LogIn, LogOut, May, WhoAmI};
+pub use access::{
+    Access, Caller, CloseAccess, GetAccess, GetDescription, Grant, GrantAccess, Listening, LogIn,
+    LogOut, May, OpenAccess, RevokeAccess, WhoAmI,
+};
 pub use cluster::{
     ForgetCluster, Forgotten, GoAlone, HoldCluster, Invitation, Invite, NewDisk, ReturnToCluster,
     Returned, StartCluster, StopCluster, UnholdCluster, WantDisk, WantDisks, WentAlone,
@@ -189,4 +192,9 @@ requests! {
     Get    "/whoami"                              WhoAmI           => Caller;
     Post   "/login"                               LogIn            => Caller;
     Post   "/logout"                              LogOut           => Caller;
+    Get    "/access"                              GetAccess        => Access;
+    Post   "/access/open"                         OpenAccess       => Changed;
+    Post   "/access/close"                        CloseAccess      => Changed;
+    Post   "/tokens/{name}/grant"                 GrantAccess      => Changed;
+    Post   "/tokens/{name}/revoke"                RevokeAccess     => Changed;
 }

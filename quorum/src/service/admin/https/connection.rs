@@ -1,0 +1,141 @@
+//! One connection from the network: whether there is room for it, and how long it may stay.
+
+use super::certificate::Certificate;
+use super::delays::origin_of;
+use super::gate::{Gate, Peer};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use socket2::{SockRef, TcpKeepalive};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+/// Connections beyond these are closed at once, which leaves the service enough file descriptors for its own work.
+const CONNECTIONS_MAX: usize = 256;
+
+/// A browser opens six, and several people may share one address.
+const CONNECTIONS_OF_ADDRESS_MAX: usize = 48;
+
+const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+
+/// The head of the next request arrives within this time, or the connection is closed.
+const IDLE_MAX: Duration = Duration::from_secs(20);
+
+/// The head of a request is at most this long.
+const HEAD_BYTES_MAX: usize = 16 * 1024;
+
+/// A connection that has shown no valid token is closed after this time.
+const ANONYMOUS_MAX: Duration = Duration::from_secs(60);
+
+/// A stream ends within this time after its token has.
+const TOKEN_CHECK: Duration = Duration::from_secs(1);
+
+/// A peer that has vanished, or does not read, is given up after about this time.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// The number of connections from each address.
+#[derive(Default)]
+pub(super) struct Room(Mutex<BTreeMap<IpAddr, usize>>);
+
+/// The place of one connection, until it is dropped.
+pub(super) struct Place {
+    room: Arc<Room>,
+    from: IpAddr,
+}
+
+impl Room {
+    pub(super) fn admit(self: &Arc<Self>, from: IpAddr) -> Option<Place> {
+        let (from, mut counts) = (origin_of(from), self.counts());
+        let is_full = counts.values().sum::<usize>() >= CONNECTIONS_MAX
+            || counts.get(&from) >= Some(&CONNECTIONS_OF_ADDRESS_MAX);
+        if is_full {
+            return None;
+        }
+        *counts.entry(from).or_default() += 1;
+        let room = self.clone();
+        Some(Place { room, from })
+    }
+
+    fn counts(&self) -> MutexGuard<'_, BTreeMap<IpAddr, usize>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut counts = self.room.counts();
+        if let Some(count) = counts.remove(&self.from).filter(|count| *count > 1) {
+            counts.insert(self.from, count - 1);
+        }
+    }
+}
+
+/// Serves one connection until it ends, or may not stay.
+pub(super) async fn attend(
+    stream: TcpStream,
+    place: Place,
+    certificate: Arc<Certificate>,
+    gate: Arc<Gate>,
+) {
+    let Ok(local) = tune(&stream).and_then(|()| stream.local_addr()) else {
+        return;
+    };
+    let handshake = TlsAcceptor::from(certificate.settings.clone()).accept(stream);
+    let Ok(Ok(stream)) = timeout(HANDSHAKE_MAX, handshake).await else {
+        return;
+    };
+    let (gate, peer) = (&*gate, &Peer::new(place.from, local.ip(), certificate));
+    let serve =
+        service_fn(
+            move |request| async move { Ok::<_, Infallible>(gate.answer(peer, request).await) },
+        );
+    let served = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), serve);
+    let began = Instant::now();
+    let may_stay = async {
+        while gate
+            .is_still_valid(peer)
+            .unwrap_or_else(|| began.elapsed() < ANONYMOUS_MAX)
+        {
+            sleep(TOKEN_CHECK).await;
+        }
+    };
+    tokio::select! {
+        _ended = served => {}
+        () = may_stay => {}
+    }
+}
+
+fn tune(stream: &TcpStream) -> std::io::Result<()> {
+    let socket = SockRef::from(stream);
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE_MAX / 2))?;
+    socket.set_tcp_user_timeout(Some(SILENCE_MAX))?;
+    stream.set_nodelay(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CONNECTIONS_MAX, CONNECTIONS_OF_ADDRESS_MAX, Room};
+    use std::sync::Arc;
+
+    #[test]
+    fn one_address_cannot_take_all_places_and_places_are_given_back() {
+        let room = Arc::new(Room::default());
+        let admit = |last| room.admit([192, 0, 2, last].into());
+        let mut places: Vec<_> = std::iter::from_fn(|| admit(0)).collect();
+        assert_eq!(places.len(), CONNECTIONS_OF_ADDRESS_MAX);
+        places.extend((1..=255).map_while(admit));
+        assert_eq!(places.len(), CONNECTIONS_MAX);
+        drop(places);
+        assert!(room.counts().is_empty());
+    }
+}

@@ -1,0 +1,85 @@
+//! How long the refusal of a wrong token waits: twice as long for each further one from the same address.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::{Duration, Instant};
+
+/// The delay of the second wrong token. The first is refused at once: it is usually a typing error.
+const DELAY_MIN: Duration = Duration::from_millis(250);
+const DELAY_MAX: Duration = Duration::from_secs(16);
+
+/// An address is forgotten after this time without a wrong token.
+const MEMORY: Duration = Duration::from_mins(15);
+
+/// Beyond this many addresses, every further one gets the longest delay.
+const ADDRESSES_MAX: usize = 4096;
+
+/// The number of wrong tokens from each address, and the time of the last one.
+#[derive(Debug, Default)]
+pub(super) struct Delays(BTreeMap<IpAddr, (u32, Instant)>);
+
+impl Delays {
+    /// Counts a wrong token, and returns how long its refusal waits.
+    pub(super) fn count(&mut self, now: Instant, from: IpAddr) -> Duration {
+        self.0
+            .retain(|_, (_, last)| now.duration_since(*last) < MEMORY);
+        if self.0.len() >= ADDRESSES_MAX && !self.0.contains_key(&from) {
+            return DELAY_MAX;
+        }
+        let (before, last) = self.0.entry(from).or_insert((0, now));
+        let delay = before.checked_sub(1).map_or(Duration::ZERO, |doublings| {
+            DELAY_MIN.saturating_mul(2_u32.saturating_pow(doublings))
+        });
+        (*before, *last) = (before.saturating_add(1), now);
+        delay.min(DELAY_MAX)
+    }
+}
+
+/// What counts as one address. An IPv6 machine usually has a whole /64 to choose from.
+pub(super) fn origin_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        IpAddr::V4(address) => address.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ADDRESSES_MAX, DELAY_MAX, Delays, MEMORY, origin_of};
+    use std::net::{IpAddr, Ipv4Addr};
+    use std::time::{Duration, Instant};
+
+    #[test]
+    fn delays_double_for_one_address_and_are_forgotten() {
+        let (mut delays, now) = (Delays::default(), Instant::now());
+        let from = |text: &str| origin_of(text.parse().unwrap());
+        let millis: Vec<u128> = (1..=9)
+            .map(|last| {
+                delays
+                    .count(now, from(&format!("2001:db8::{last}")))
+                    .as_millis()
+            })
+            .collect();
+        assert_eq!(
+            millis,
+            [0, 250, 500, 1000, 2000, 4000, 8000, 16_000, 16_000]
+        );
+        assert_eq!(delays.count(now, from("192.0.2.1")), Duration::ZERO);
+        assert!(!delays.count(now, from("::ffff:192.0.2.1")).is_zero());
+        assert_eq!(
+            delays.count(now + MEMORY, from("2001:db8::1")),
+            Duration::ZERO
+        );
+    }
+
+    #[test]
+    fn more_addresses_than_are_remembered_all_wait() {
+        let (mut delays, now) = (Delays::default(), Instant::now());
+        let addresses = (0..).map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits)));
+        delays
+            .0
+            .extend(addresses.take(ADDRESSES_MAX).map(|from| (from, (1, now))));
+        assert_eq!(delays.count(now, [192, 0, 2, 1].into()), DELAY_MAX);
+        assert_eq!(delays.0.len(), ADDRESSES_MAX);
+    }
+}

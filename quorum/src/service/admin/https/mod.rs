@@ -1,0 +1,100 @@
+//! The same interface over the network: HTTPS, for callers with a token.
+//!
+//! ```text
+//!   listener ──► TLS 1.3 ──► site: host, origin ──► gate: token or session ──► rights ──► body ──► the node
+//!                                                     ▲
+//!   database ──► the node's thread ──► Policy ────────┘
+//! ```
+//!
+//! It has a thread and limits of its own, so that nothing from the network delays the Unix socket.
+//!
+//! Invariants:
+//! * nothing listens unless the policy says so;
+//! * a request reaches the node only with a token that covers it, and a long body is read only after that check;
+//! * a token is never stored or logged; sessions are in memory, and end with their token;
+//! * connections, sessions and remembered addresses are bounded.
+
+mod certificate;
+mod connection;
+mod delays;
+mod gate;
+mod listeners;
+mod policy;
+mod sessions;
+mod site;
+
+pub(in crate::service) use policy::{Listen, Policy, Token};
+pub use policy::{new_token, token_hash};
+
+use super::Ask;
+use super::desk::Desk;
+use crate::service::requests::Listening;
+use crate::service::runtime;
+use gate::Gate;
+use listeners::Listeners;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use tokio::sync::watch;
+
+/// What the listeners have made of these settings.
+type State = Option<(Listen, Listening)>;
+
+/// Serves HTTPS as its policy says, until it is dropped.
+#[derive(Debug)]
+pub(in crate::service) struct HttpsServer {
+    policy: Option<watch::Sender<Arc<Policy>>>,
+    state: watch::Receiver<State>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl HttpsServer {
+    /// Starts closed. The node's own certificate is kept in `folder`; `report` gets a line for the journal whenever the
+    /// addresses, the certificate or a trouble change.
+    pub(in crate::service) fn start(
+        folder: PathBuf,
+        on_ask: impl Fn(Ask) + Send + Sync + 'static,
+        report: impl Fn(&Listening) + Send + 'static,
+    ) -> io::Result<Self> {
+        let (policy, policies) = watch::channel(Arc::default());
+        let (states, state) = watch::channel(None);
+        let thread = runtime::thread("qctl-https", move || async move {
+            let gate = Gate::new(policies.clone(), Desk::open(on_ask));
+            Listeners::new(folder, gate)
+                .run(policies, states, report)
+                .await;
+        })?;
+        Ok(Self {
+            policy: Some(policy),
+            state,
+            thread: Some(thread),
+        })
+    }
+
+    /// Every request from now on is judged by this policy.
+    pub(in crate::service) fn apply(&self, policy: Policy) {
+        if let Some(present) = &self.policy
+            && **present.borrow() != policy
+        {
+            present.send_replace(Arc::new(policy));
+        }
+    }
+
+    /// Where it listens; none while it is closed, or has yet to act on the policy.
+    pub(in crate::service) fn listening(&self) -> Option<Listening> {
+        let policy = self.policy.as_ref()?.borrow().clone();
+        let (listen, listening) = self.state.borrow().clone()?;
+        (policy.listen == Some(listen)).then_some(listening)
+    }
+}
+
+impl Drop for HttpsServer {
+    fn drop(&mut self) {
+        self.policy = None;
+        if let Some(thread) = self.thread.take() {
+            // Its panic was printed already.
+            drop(thread.join());
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Where a node listens and which tokens it accepts, as plain values.
+
+use crate::service::random;
+use crate::service::requests::{Caller, May, Need, Route, names};
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// Lets people and scanners for leaked secrets recognise a token.
+const TOKEN_PREFIX: &str = "qctl_";
+
+/// The length of 256 bits in base 64. Nothing shorter is accepted, whatever hash the database has.
+const SECRET_LETTERS_MIN: usize = 43;
+
+/// A new token: 256 random bits, so a plain hash is enough to protect it.
+///
+/// # Errors
+/// When the OS has no random numbers.
+pub fn new_token() -> io::Result<String> {
+    let secret = BASE64URL_NOPAD.encode(&random::bytes::<32>()?);
+    Ok(format!("{TOKEN_PREFIX}{secret}"))
+}
+
+/// What the database keeps of a token: its SHA-256, in hexadecimal digits.
+#[must_use]
+pub fn token_hash(token: &str) -> String {
+    HEXLOWER.encode(&random::sha256(token.as_bytes()))
+}
+
+/// The hash of a text that has the form of a token.
+pub(super) fn hash_of_well_formed(token: &str) -> Option<String> {
+    let secret = token.strip_prefix(TOKEN_PREFIX)?;
+    (secret.len() >= SECRET_LETTERS_MIN).then(|| token_hash(token))
+}
+
+/// All that the server needs to know of the database.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(in crate::service) struct Policy {
+    /// The name of this node.
+    pub(in crate::service) node: String,
+    /// None: closed.
+    pub(in crate::service) listen: Option<Listen>,
+    /// By their hashes.
+    pub(in crate::service) tokens: BTreeMap<String, Token>,
+}
+
+/// Where and as whom it listens.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::service) struct Listen {
+    pub(in crate::service) addresses: Vec<SocketAddr>,
+    /// The names in the node's own certificate, as well as the addresses.
+    pub(in crate::service) hosts: Vec<String>,
+    /// The certificate and the key that the administrator has named.
+    pub(in crate::service) files: Option<(PathBuf, PathBuf)>,
+}
+
+/// What a token stands for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::service) struct Token {
+    pub(in crate::service) caller: Caller,
+    /// When it expires, in milliseconds since 1970.
+    pub(in crate::service) until_ms: Option<u64>,
+}
+
+impl Token {
+    pub(in crate::service) fn is_valid(&self, wall_ms: u64) -> bool {
+        self.until_ms.is_none_or(|until_ms| wall_ms < until_ms)
+    }
+}
+
+/// May this caller send the request of this route, with this path? If not, what it lacks.
+pub(super) fn check_right(caller: &Caller, route: &Route, path: &str) -> Result<(), String> {
+    let Caller { name, may, groups } = caller;
+    let need = route.need();
+    if *may < need.may() {
+        return Err(format!(
+            "{name} may {may}, and this request needs the right to {}",
+            need.may()
+        ));
+    }
+    let in_path = names(route.path, path).unwrap_or_default();
+    let is_own =
+        |(field, group): &(&str, &str)| *field == "group" && groups.iter().any(|own| own == group);
+    let is_covered = match need {
+        Need::Look => true,
+        Need::OperateGroup => groups.is_empty() || in_path.iter().any(is_own),
+        Need::Operate | Need::Administer => groups.is_empty(),
+    };
+    if is_covered {
+        return Ok(());
+    }
+    Err(format!(
+        "{name} may {} only {}",
+        May::Operate,
+        groups.join(", ")
+    ))
+}

@@ -1,0 +1,101 @@
+//! The sessions of browsers. They are in this node's memory only, and each stands for one token.
+
+use super::policy::{new_token, token_hash};
+use hyper::HeaderMap;
+use hyper::header::COOKIE;
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, Instant};
+
+/// The prefix makes a browser accept the cookie only over HTTPS and only for this very host.
+const COOKIE_NAME: &str = "__Host-qctl";
+const COOKIE_ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
+
+/// A session ends after this time without a request. An open page keeps its session.
+const IDLE_MAX: Duration = Duration::from_hours(12);
+
+/// A further login with one token ends the session of that token that was idle longest.
+const SESSIONS_OF_TOKEN_MAX: usize = 64;
+
+/// By the hashes of their cookies, so that the time of a lookup reveals nothing.
+#[derive(Debug, Default)]
+pub(super) struct Sessions(BTreeMap<String, Session>);
+
+#[derive(Debug)]
+struct Session {
+    token_hash: String,
+    used: Instant,
+}
+
+impl Sessions {
+    /// Begins a session for the token with this hash, and returns the value of `Set-Cookie`.
+    pub(super) fn begin(&mut self, now: Instant, hash: &str) -> io::Result<String> {
+        self.0
+            .retain(|_, session| now.duration_since(session.used) < IDLE_MAX);
+        let of_token = self
+            .0
+            .iter()
+            .filter(|(_, session)| session.token_hash == hash);
+        if of_token.clone().count() >= SESSIONS_OF_TOKEN_MAX {
+            let idlest = of_token.min_by_key(|(_, session)| session.used);
+            let idlest = idlest.map(|(id, _)| id.clone()).unwrap_or_default();
+            self.0.remove(&idlest);
+        }
+        let secret = new_token()?;
+        let session = Session {
+            token_hash: hash.to_owned(),
+            used: now,
+        };
+        self.0.insert(token_hash(&secret), session);
+        Ok(format!("{COOKIE_NAME}={secret}; {COOKIE_ATTRIBUTES}"))
+    }
+
+    /// The hash of the token that this session stands for.
+    pub(super) fn resume(&mut self, now: Instant, id: &str) -> Option<String> {
+        let session = self.0.get_mut(id);
+        let session = session.filter(|session| now.duration_since(session.used) < IDLE_MAX)?;
+        session.used = now;
+        Some(session.token_hash.clone())
+    }
+
+    /// Ends the session, and returns the value of `Set-Cookie`.
+    pub(super) fn end(&mut self, id: &str) -> String {
+        self.0.remove(id);
+        format!("{COOKIE_NAME}=; Max-Age=0; {COOKIE_ATTRIBUTES}")
+    }
+}
+
+/// The session that a request names.
+pub(super) fn id_in(headers: &HeaderMap) -> Option<String> {
+    let lines = headers
+        .get_all(COOKIE)
+        .iter()
+        .filter_map(|line| line.to_str().ok());
+    let mut cookies = lines.flat_map(|line| line.split(';'));
+    let secret = cookies.find_map(|one| one.trim().strip_prefix(COOKIE_NAME)?.strip_prefix('='));
+    secret.map(token_hash)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{IDLE_MAX, SESSIONS_OF_TOKEN_MAX, Sessions, id_in};
+    use hyper::HeaderMap;
+    use std::time::Instant;
+
+    #[test]
+    fn a_session_ends_when_idle_and_one_token_cannot_crowd_out_another() {
+        let (mut sessions, now) = (Sessions::default(), Instant::now());
+        let mut headers = HeaderMap::new();
+        headers.insert(
+            "cookie",
+            sessions.begin(now, "anna").unwrap().parse().unwrap(),
+        );
+        let id = id_in(&headers).unwrap();
+        for _ in 0..2 * SESSIONS_OF_TOKEN_MAX {
+            sessions.begin(now, "wall").unwrap();
+        }
+        assert_eq!(sessions.0.len(), SESSIONS_OF_TOKEN_MAX + 1);
+        assert_eq!(sessions.resume(now, &id).as_deref(), Some("anna"));
+        assert_eq!(sessions.resume(now + IDLE_MAX, &id), None);
+    }
+}
