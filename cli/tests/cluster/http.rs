@@ -2,6 +2,7 @@
 
 use crate::curl::{Answered, local, send};
 use crate::world::World;
+use nix::sys::signal::{Signal, kill};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -86,7 +87,7 @@ fn every_documented_request_is_understood_and_answered_as_described() {
     assert_eq!(operations.len(), quorum::service::requests::ROUTES.len());
     // Looks come before changes, and last the request that restarts the service.
     operations.sort_by_key(|(path, method, _)| (*path == "/v1/cluster/seat", *method));
-    let mut done = 0;
+    let (mut done, service) = (0, world.service("a").unwrap());
     for (form, method, operation) in operations {
         let what = format!("{method} {form}");
         assert_ne!(operation["summary"], "", "{what} has no description");
@@ -155,6 +156,8 @@ fn every_documented_request_is_understood_and_answered_as_described() {
         assert!(!is_misread && answer.status < 500, "{what}: {answer:?}");
         done += usize::from(answer.status == 200);
     }
+    // While it restarts it has no socket by which the world would find it.
+    kill(service, Signal::SIGKILL).unwrap();
     assert!(done >= 20, "only {done} requests were carried out");
 }
 

@@ -33,6 +33,9 @@ const CONNECTIONS_OF_OPERATORS: usize = 32;
 /// A connection that could not be taken is tried again then.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
+/// At the end, answers that the node has given get this long to go out: a request may be what ends the service.
+const LAST_ANSWERS: Duration = Duration::from_millis(20);
+
 /// The name of a user may come from a directory on the network. Without it the number does.
 const NAME_TIME: Duration = Duration::from_millis(300);
 
@@ -102,6 +105,8 @@ impl AdminServer {
                 () = receive(&listener, &desk, settings.node.into()) => {}
                 _dropped = stopped => {}
             }
+            drop(listener);
+            tokio::time::sleep(LAST_ANSWERS).await;
         });
         Ok(Self {
             stop: Some(stop),
