@@ -67,7 +67,8 @@ fn the_nodes_are_asked_before_a_group_gets_what_nobody_could_stop_or_run() {
     let add = ["resource", "add", "web.more"];
     let refused = |more: &[&str], why: &str| run(&[&add[..], more].concat()).refused(107, why);
     refused(&["program", &command], "systemd would do the work");
-    refused(&["ocf:heartbeat:nfsserver"], "the kernel would do the work");
+    let guest = ["command", "command=virsh start no-such-machine"];
+    refused(&guest, "libvirt would do the work");
     let create = ["group", "create", "more", "--ocf", "acme:queue"];
     run(&create).refused(107, "so nobody knows what it starts");
     refused(

@@ -100,3 +100,13 @@ fn a_quorum_disk_that_was_put_back_undoes_no_change() {
     assert_eq!(status["groups"][0]["state"], "stopped", "{status:#}");
     assert_eq!(world.instances("web"), instances, "it has run again");
 }
+
+/// An empty disk is taken without a question, so the help must not promise one.
+#[test]
+fn the_help_for_another_disk_says_when_yes_is_needed() {
+    let mut qctl = std::process::Command::new(env!("CARGO_BIN_EXE_qctl"));
+    let help = qctl.args(["cluster", "disk", "--help"]).output().unwrap();
+    let help = String::from_utf8_lossy(&help.stdout).into_owned();
+    let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(help.contains("An empty place needs no --yes"), "{help}");
+}

@@ -51,16 +51,16 @@ fn a_node_answers_prometheus() {
     // Below the ports that the kernel gives to other tests.
     let address = world.address("a").replace(":47000", ":17100");
     let _service = world.watch("a", &["serve", "--metrics", &address]);
-    let scrape = || {
+    let ask = |request: &str| {
         let mut stream = TcpStream::connect(&address).ok()?;
-        let asked = stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: q\r\n\r\n");
+        let asked = stream.write_all(format!("{request} HTTP/1.1\r\nHost: q\r\n\r\n").as_bytes());
         asked.ok()?;
         let mut page = String::new();
         stream.read_to_string(&mut page).ok()?;
         Some(page)
     };
     let page = until("the node to own its disk again", || {
-        scrape().filter(|page| {
+        ask("GET /metrics").filter(|page| {
             page.lines()
                 .any(|line| line.starts_with("qctl_disk_owner") && line.ends_with(" 1"))
         })
@@ -73,5 +73,9 @@ fn a_node_answers_prometheus() {
         "qctl_watchdog_headroom_seconds",
     ] {
         assert!(page.contains(&format!("\n{figure}")), "{figure}: {page}");
+    }
+    for request in ["GET /metrics?x=1", "HEAD /metrics"] {
+        let answer = until("an answer", || ask(request).filter(|it| !it.is_empty()));
+        assert!(answer.starts_with("HTTP/1.1 200 "), "{request}: {answer}");
     }
 }

@@ -276,11 +276,12 @@ fn a_service_that_is_only_an_init_script_becomes_a_resource() {
 #[ignore = "another test runs it on a host of its own"]
 fn systemd_starts_nothing_again_behind_the_back_of_the_cluster() {
     let ends = "[Service]\n\
-        ExecStart=/bin/sh -c 'echo begins >>SHARED/commands; sleep 0.2; exit 3'\n\
+        ExecStart=/bin/sh -c 'echo begins >>SHARED/commands; until [ -e SHARED/end ]; do sleep 0.01; done; exit 3'\n\
         RestartForceExitStatus=3\nRestartSec=0\n";
     make("ends.service", ends);
     let mut service = kind("ends");
     start(&mut *service);
+    fs::write(shared("end"), "").unwrap();
     until("its end is noticed", || service.check(false).is_err());
     assert_eq!(systemctl(&["show", "-P", "NRestarts", "ends"]), "0");
     assert_eq!(commands(), "begins\n");
