@@ -26,6 +26,9 @@ pub(super) const GUESTS_MAX: usize = 64;
 /// What any other one is told. It comes again.
 const CROWDED: &[u8] = b"too many new nodes at once";
 
+/// What a guest hears whose request did not arrive in time. It comes again as well.
+const UNREAD: &[u8] = b"no request of this protocol";
+
 /// It does so after this time.
 const AGAIN: Duration = Duration::from_millis(200);
 
@@ -128,7 +131,7 @@ pub(super) async fn receive(
         Some((answers, stream.read_to_end(limit).await.ok()?))
     });
     let Ok(Some((mut answers, bytes))) = asked.await else {
-        connection.close(Ending::Nonsense.code(), b"no request of this protocol");
+        connection.close(Ending::Nonsense.code(), UNREAD);
         return;
     };
     let answer = match request(&bytes) {
@@ -244,12 +247,25 @@ async fn reach(
                 failed = Some(JoinError::WrongNode(*address));
             }
             Ok(Err(why)) if host::is_refusal(&why) => return Err(not_let_in()),
+            Ok(Err(why)) if is_too_busy(&why) => failed = Some(JoinError::Crowded),
             Ok(Err(_)) | Err(_) => {}
         }
     }
     let tried = token.addresses.iter().map(ToString::to_string);
     let tried = tried.collect::<Vec<_>>().join(", ");
     Err(failed.unwrap_or(JoinError::Silence(tried)))
+}
+
+/// Has the member ended the connection before it read the request? A busy one also drops handshakes that take too long: then
+/// it gives no reason, or does not know the connection any more. To repeat a request does no harm.
+fn is_too_busy(why: &quinn::ConnectionError) -> bool {
+    if let quinn::ConnectionError::ApplicationClosed(close) = why {
+        return [CROWDED, UNREAD, b""].contains(&&*close.reason);
+    }
+    if let quinn::ConnectionError::ConnectionClosed(close) = why {
+        return close.error_code == quinn::TransportErrorCode::APPLICATION_ERROR;
+    }
+    *why == quinn::ConnectionError::Reset
 }
 
 fn not_let_in() -> JoinError {
@@ -265,9 +281,7 @@ async fn ask(
     let unknown = |connection: &quinn::Connection| match connection.close_reason() {
         // The member judges the certificate after this side has finished its handshake.
         Some(why) if host::is_refusal(&why) => not_let_in(),
-        Some(quinn::ConnectionError::ApplicationClosed(close)) if *close.reason == *CROWDED => {
-            JoinError::Crowded
-        }
+        Some(why) if is_too_busy(&why) => JoinError::Crowded,
         Some(why) => JoinError::Unknown(why.to_string()),
         None => JoinError::Unknown("the answer is cut short".to_owned()),
     };
