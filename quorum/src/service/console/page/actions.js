@@ -15,10 +15,17 @@ const PROGRESS_MS = 500;
 const REFUSED = [1, 105, 107];
 
 const ofGroup = (label, verb, effect) => ({
-  label, effect, isOfGroup: true, path: (name) => `/groups/${name}/${verb}`, words: (name) => ['group', verb, name],
+  label,
+  effect,
+  isOfGroup: true,
+  path: (name) => `/groups/${name}/${verb}`,
+  words: (name) => ['group', verb, name],
 });
 const ofNode = (label, verb, effect) => ({
-  label, effect, path: (name) => `/nodes/${name}/${verb}`, words: (name) => ['node', verb, name],
+  label,
+  effect,
+  path: (name) => `/nodes/${name}/${verb}`,
+  words: (name) => ['node', verb, name],
 });
 
 const VERBS = {
@@ -38,7 +45,9 @@ const VERBS = {
   'start-cluster': { label: 'Start', path: () => '/cluster/start', words: () => ['cluster', 'start'] },
 };
 
-const [dialog, to, reason, confirm, close] = ['', '-to', '-reason', '-confirm', '-close'].map((id) => byId(`action${id}`));
+const [dialog, to, reason, confirm, close] = ['', '-to', '-reason', '-confirm', '-close'].map((id) =>
+  byId(`action${id}`),
+);
 
 /** The change that the dialog shows. Answers that arrive for an earlier one change only that. */
 let current;
@@ -47,7 +56,9 @@ let current;
 export function actionButton(verb, name, attributes = {}) {
   const { label, isOfGroup } = VERBS[verb];
   const open = () => openAction(verb, name);
-  return mayOperate(isOfGroup ? name : undefined) && button(label, open, { 'aria-label': `${label} ${name}`, disabled: isStale(), ...attributes });
+  return (
+    mayOperate(isOfGroup ? name : undefined) && button(label, open, { 'aria-label': `${label} ${name}`, ...attributes })
+  );
 }
 
 export function openAction(verb, name) {
@@ -56,7 +67,13 @@ export function openAction(verb, name) {
   byId('action-where').hidden = !current.isMove;
   if (current.isMove) {
     const others = picture.status.nodes.map((node) => node.name).filter((node) => node !== group.node);
-    const option = (node) => h('option', { value: node, selected: node === group.next }, node, group.obstacles[node] && ` (${group.obstacles[node]})`);
+    const option = (node) =>
+      h(
+        'option',
+        { value: node, selected: node === group.next },
+        node,
+        group.obstacles[node] && ` (${group.obstacles[node]})`,
+      );
     to.replaceChildren(...others.map(option));
   }
   reason.value = '';
@@ -80,13 +97,18 @@ async function plan(change) {
     const isOlder = error.message.startsWith('there is nothing to change at');
     const isRefused = !isOlder && (REFUSED.includes(error.code) || error.status === 403);
     const why = isOlder ? 'this machine runs an earlier version' : error.message;
-    change.plan = isRefused ? { ...refusal('Refused', error), isRefused } : { tone: 'warn', lines: [`There is no plan: ${why}.`] };
+    change.plan = isRefused
+      ? { ...refusal('Refused', error), isRefused }
+      : { tone: 'warn', lines: [`There is no plan: ${why}.`] };
   }
   Object.assign(change, { isPlanning: false, plannedFor: status, target });
   showAction();
 }
 
-const refusal = (word, { message, next }) => ({ tone: 'bad', lines: [fullStop(`${word}: ${message}`), next && `Next: ${next}`] });
+const refusal = (word, { message, next }) => ({
+  tone: 'bad',
+  lines: [fullStop(`${word}: ${message}`), next && `Next: ${next}`],
+});
 
 async function carryOut(change) {
   const waiter = `console-${Math.random().toString(36).slice(2)}`;
@@ -102,7 +124,9 @@ async function carryOut(change) {
     const word = changed ? 'Done' : 'Unchanged';
     change.result = { tone: 'good', lines: [fullStop(result ? `${word}: ${result}` : word), ...remarks] };
   } catch (error) {
-    const word = { none: 'Refused', done: 'The change is made, but' }[error.outcome] ?? 'It is not known whether the change was made';
+    const word =
+      { none: 'Refused', done: 'The change is made, but' }[error.outcome] ??
+      'It is not known whether the change was made';
     change.result = refusal(word, error);
   }
   clearInterval(progress);
@@ -113,7 +137,11 @@ async function carryOut(change) {
 }
 
 const note = ({ tone, lines }) =>
-  h('div', { class: `note ${tone}` }, lines.filter(Boolean).map((line) => h('p', { class: 'output' }, capital(line))));
+  h(
+    'div',
+    { class: `note ${tone}` },
+    lines.filter(Boolean).map((line) => h('p', { class: 'output' }, capital(line))),
+  );
 
 export function showAction(isOpening = false) {
   if (!dialog.open && !isOpening) return;
@@ -121,15 +149,25 @@ export function showAction(isOpening = false) {
   if (!change.isSent) plan(change);
   const planned = change.target === to.value || change.isSent ? change.plan : undefined;
   const words = [...change.words(change.name, change.resource), ...Object.values(bodyOf(change))];
-  if (reason.value.trim()) words.push(...(reason.value.trim().startsWith('-') ? [`--reason=${reason.value.trim()}`] : ['--reason', reason.value.trim()]));
+  const why = reason.value.trim();
+  if (why) words.push(...(why.startsWith('-') ? [`--reason=${why}`] : ['--reason', why]));
   const title = `${change.label} ${change.name ?? 'the cluster'}`;
   fill(byId('action-title'), title);
   fill(byId('action-plan'), note(planned ?? { tone: 'idle', lines: ['Planning…'] }));
   fill(byId('action-command'), commandLine(`qctl ${words.map(quoted).join(' ')}`));
-  fill(byId('action-progress'), change.result ? note(change.result) : change.isSent && [
-    h('progress', { 'aria-label': title }),
-    h('p', {}, change.waitsFor ? `Waiting for ${change.waitsFor}` : 'Sent. The change continues if you close this.'),
-  ]);
+  fill(
+    byId('action-progress'),
+    change.result
+      ? note(change.result)
+      : change.isSent && [
+          h('progress', { 'aria-label': title }),
+          h(
+            'p',
+            {},
+            change.waitsFor ? `Waiting for ${change.waitsFor}` : 'Sent. The change continues if you close this.',
+          ),
+        ],
+  );
   fill(confirm, title);
   fill(close, change.isSent ? 'Close' : 'Cancel');
   confirm.hidden = to.disabled = reason.disabled = Boolean(change.isSent);

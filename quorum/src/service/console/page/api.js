@@ -45,12 +45,16 @@ async function send(path, body, withinMs) {
 }
 
 export const get = async (path, withinMs = 8000) => JSON.parse(await send(`/v1${path}`, undefined, withinMs));
-export const post = async (path, body, withinMs = 10_000) => JSON.parse((await send(`/v1${path}`, body, withinMs)) || '{}');
+export const post = async (path, body, withinMs = 10_000) =>
+  JSON.parse((await send(`/v1${path}`, body, withinMs)) || '{}');
 
 /** An answer with one document on each line. */
 export async function getLines(path) {
   const text = await send(`/v1${path}`, undefined, 20_000);
-  return text.split('\n').filter(Boolean).map((line) => JSON.parse(line));
+  return text
+    .split('\n')
+    .filter(Boolean)
+    .map((line) => JSON.parse(line));
 }
 
 /** Trades the secret of a link of `qctl console` for a session. */

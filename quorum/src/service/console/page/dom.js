@@ -20,7 +20,10 @@ export function h(tag, { onclick, style, ...attributes } = {}, ...children) {
 /** Gives an element these children. What is unchanged stays in place, and keeps its focus and selection. */
 export function fill(parent, ...children) {
   const focused = document.activeElement;
-  merge(parent, shown(children).map((child) => (child instanceof Node ? child : new Text(child))));
+  merge(
+    parent,
+    shown(children).map((child) => (child instanceof Node ? child : new Text(child))),
+  );
   if (focused?.isConnected && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
@@ -69,11 +72,15 @@ let copied = null;
 /** A button that copies a command, and confirms it for a moment. */
 export function copyButton(label, command, attributes = {}) {
   const copy = async () => {
-    await navigator.clipboard.writeText(command);
-    copied = command;
+    // Where the browser refuses, the command stands beside the button.
+    copied = await navigator.clipboard?.writeText(command).then(
+      () => command,
+      () => null,
+    );
     setTimeout(() => (copied = null), 2000);
   };
   return button(copied === command ? 'Copied' : label, copy, { 'data-key': 'copy', ...attributes });
 }
 
-export const commandLine = (command) => h('div', { class: 'command' }, h('code', {}, command), copyButton('Copy', command));
+export const commandLine = (command) =>
+  h('div', { class: 'command' }, h('code', {}, command), copyButton('Copy', command));

@@ -25,7 +25,14 @@ export function showEvents() {
 
 export function eventLine(event) {
   const tone = event.isPerson ? 'person' : ALARMING.test(event.kind) ? 'bad' : event.by === 'failover' && 'warn';
-  return h('li', { class: tone, 'data-key': `event ${event.number}` },
-    h('time', { class: 'faint', datetime: event.time, title: event.time }, clock(Date.parse(event.time), { seconds: true })),
-    h('bdi', { class: 'output' }, clip(event.text, 600)));
+  return h(
+    'li',
+    { class: tone, 'data-key': `event ${event.number}` },
+    h(
+      'time',
+      { class: 'faint', datetime: event.time, title: event.time },
+      clock(Date.parse(event.time), { seconds: true }),
+    ),
+    h('bdi', { class: 'output' }, clip(event.text, 600)),
+  );
 }

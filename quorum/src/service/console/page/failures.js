@@ -18,31 +18,60 @@ export function showFailures() {
     showFailures();
   };
   byId('failure-list').ariaBusy = String(isPlanning);
-  fill(byId('failure-list'),
-    plans.length ? h('dl', {}, (showsAll ? sorted : sorted.slice(0, SHOWN_MAX)).map(row)) : h('p', { class: 'faint' }, 'Computing…'),
-    plans.length > SHOWN_MAX && button(showsAll ? 'Show fewer' : `Show all ${plans.length}`, toggle, { 'data-key': 'more' }));
+  fill(
+    byId('failure-list'),
+    plans.length
+      ? h('dl', {}, (showsAll ? sorted : sorted.slice(0, SHOWN_MAX)).map(row))
+      : h('p', { class: 'faint' }, 'Computing…'),
+    plans.length > SHOWN_MAX &&
+      button(showsAll ? 'Show fewer' : `Show all ${plans.length}`, toggle, { 'data-key': 'more' }),
+  );
 }
 
 function row(plan) {
-  const disk = picture.status.disks?.list.length > 1 ? 'too many quorum disks fail' : 'the quorum disk fails';
+  const disk = picture.status.disks?.list.length > 1 ? 'one more quorum disk fails' : 'the quorum disk fails';
   const what = { node: `${plan.name} fails`, network: `network ${plan.name} fails`, disk }[plan.kind];
-  return h('div', { class: isHarmful(plan) ? 'warn' : 'good', 'data-key': plan.path },
+  return h(
+    'div',
+    { class: isHarmful(plan) ? 'warn' : 'good', 'data-key': plan.path },
     h('dt', { class: 'marked' }, `If ${what}`),
-    h('dd', {}, plan.fates.length ? outcomes(plan.fates) : h('span', { class: 'faint' }, unharmed(plan))));
+    h('dd', {}, plan.fates.length ? outcomes(plan.fates) : h('span', { class: 'faint' }, unharmed(plan))),
+  );
 }
 
-const unharmed = (plan) => (plan.kind === 'disk' ? 'groups keep running; nothing new starts' : 'no group is affected');
+function unharmed(plan) {
+  if (plan.kind !== 'disk') return 'no group is affected';
+  return picture.status.disks?.may_fail > 0
+    ? 'nothing changes: a majority remains'
+    : 'groups keep running; nothing new starts';
+}
 
 function outcomes(fates) {
   const namesOf = (some) => names(some.map((fate) => fate.group));
-  const stopped = Map.groupBy(fates.filter((fate) => !fate.to), (fate) => fate.why);
-  const moved = Map.groupBy(fates.filter((fate) => fate.to), (fate) => fate.to);
+  const stopped = Map.groupBy(
+    fates.filter((fate) => !fate.to),
+    (fate) => fate.why,
+  );
+  const moved = Map.groupBy(
+    fates.filter((fate) => fate.to),
+    (fate) => fate.to,
+  );
   const stops = [...stopped].map(([why, some]) =>
-    h('p', { class: 'toned' }, `${namesOf(some)} ${verb(some, 'stops', 'stop')}`, why && `: ${verb(some, 'it', 'each')} ${clip(why, 160)}`));
+    h(
+      'p',
+      { class: 'toned' },
+      `${namesOf(some)} ${verb(some, 'stops', 'stop')}`,
+      why && `: ${verb(some, 'it', 'each')} ${clip(why, 160)}`,
+    ),
+  );
   const moves = [...moved].map(([to, some]) => {
     const after = Math.max(...some.map((fate) => fate.after_ms ?? 0));
-    return h('p', {}, `${namesOf(some)} ${verb(some, 'starts', 'start')} on ${to}`,
-      after > 0 && [' ', h('time', { class: 'faint' }, `after about ${span(after)}`)]);
+    return h(
+      'p',
+      {},
+      `${namesOf(some)} ${verb(some, 'starts', 'start')} on ${to}`,
+      after > 0 && [' ', h('time', { class: 'faint' }, `after about ${span(after)}`)],
+    );
   });
   const lines = [...stops, ...moves];
   return lines.length > 4 ? [...lines.slice(0, 3), h('p', { class: 'faint' }, `${fates.length} groups in all`)] : lines;

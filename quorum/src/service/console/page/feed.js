@@ -65,6 +65,7 @@ const readStatus = job(1, async () => {
   const status = await get('/status');
   watch(status, asked);
   [picture.status, picture.confirmedAt, statusAt, statusStamp] = [status, asked, asked, before];
+  askedAt = 0;
   readPlans();
 });
 
@@ -124,7 +125,9 @@ async function beat() {
   else if (picture.status !== plannedStatus && !picture.isPlanning) readPlans();
   if (picture.history.last !== pulse.last_event) readEvents();
   // A service that does not say who asks still judges every change.
-  picture.who ??= await get('/whoami').catch((refusal) => ([400, 404].includes(refusal.status) ? { may: 'operate' } : null));
+  picture.who ??= await get('/whoami').catch((refusal) =>
+    [400, 404].includes(refusal.status) ? { may: 'operate' } : null,
+  );
 }
 
 /** Asks now, and from then on regularly. */

@@ -40,7 +40,11 @@ export function showGroups() {
     const order = (a, b) => RANK[toneOf(a)] - RANK[toneOf(b)] || collator.compare(a.name, b.name);
     sorted = { status, groups: status.groups.toSorted(order) };
   }
-  fill(machine, h('option', { value: '' }, 'Any machine'), status.nodes.map(({ name }) => h('option', { value: name, 'data-key': name }, name)));
+  fill(
+    machine,
+    h('option', { value: '' }, 'Any machine'),
+    status.nodes.map(({ name }) => h('option', { value: name, 'data-key': name }, name)),
+  );
   const found = sorted.groups.filter(filter());
   const all = sorted.groups.length;
   fill(byId('group-count'), found.length === all ? String(all) : `${found.length} of ${all}`);
@@ -58,32 +62,72 @@ function filter() {
 }
 
 function rest(found, all) {
-  if (!all) return h('p', { class: 'faint' }, 'There is no group yet. The first one: ', h('code', {}, 'qctl group create web -- COMMAND'));
-  if (!found) return h('p', { class: 'faint' }, 'No group matches. ', button('Show all', () => showOnly('')));
+  if (!all)
+    return h(
+      'p',
+      { class: 'faint' },
+      'There is no group yet. The first one: ',
+      h('code', {}, 'qctl group create web -- COMMAND'),
+    );
+  if (!found)
+    return h(
+      'p',
+      { class: 'faint' },
+      'No group matches. ',
+      button('Show all', () => showOnly('')),
+    );
   const more = () => {
     shownMax += 4 * PAGE;
     showGroups();
   };
-  return found > shownMax && button(`Show more (${count(found - shownMax, 'group')} left)`, more, { 'data-key': 'more' });
+  return (
+    found > shownMax && button(`Show more (${count(found - shownMax, 'group')} left)`, more, { 'data-key': 'more' })
+  );
 }
 
 function row(group) {
   const { name } = group;
   const tone = toneOf(group);
-  const how = group.wanted || group.state !== 'stopped' ? group.why.replace(/^is /, '').replace(/^has failed\b.*/s, () => `failed: ${whatAbout(group)}`) : 'stopped on purpose';
-  return h('li', { class: tone, 'data-key': name },
+  const how =
+    group.wanted || group.state !== 'stopped'
+      ? group.why.replace(/^is /, '').replace(/^has failed\b.*/s, () => `failed: ${whatAbout(group)}`)
+      : 'stopped on purpose';
+  return h(
+    'li',
+    { class: tone, 'data-key': name },
     h('h3', { class: 'marked' }, name, ' ', group.held && h('span', { class: 'tag' }, 'held')),
-    h('div', {},
-      h('p', {}, h('span', { class: RANK[tone] < RANK.good && 'toned' }, clip(how, 200)), ' ', h('time', { class: 'faint' }, sinceText(sinceOf(group)).trim())),
-      lastMove(name)),
-    h('div', { class: 'controls small' },
+    h(
+      'div',
+      {},
+      h(
+        'p',
+        {},
+        h('span', { class: RANK[tone] < RANK.good && 'toned' }, clip(how, 200)),
+        ' ',
+        h('time', { class: 'faint' }, sinceText(sinceOf(group)).trim()),
+      ),
+      lastMove(name),
+    ),
+    h(
+      'div',
+      { class: 'controls small' },
       button('Why', () => openWhy({ group: name }), { 'aria-label': `Why: ${name}` }),
-      verbsOf(group).map((verb) => actionButton(verb, name))));
+      verbsOf(group).map((verb) => actionButton(verb, name)),
+    ),
+  );
 }
 
 function lastMove(name) {
   const move = picture.history.of(name).lastMove;
-  return move && h('p', { class: 'faint small' }, `moved from ${move.from} to ${move.to} at ${clock(move.at)}`, move.why && ` (${clip(move.why, 120)})`);
+  return (
+    move &&
+    h(
+      'p',
+      { class: 'faint small' },
+      `moved from ${move.from} to ${move.to} at ${clock(move.at)}`,
+      move.why && ` (${clip(move.why, 120)})`,
+    )
+  );
 }
 
 /** What can be done with a group as it stands. */

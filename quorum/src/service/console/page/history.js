@@ -6,7 +6,8 @@ import { HOUR_MS, now, smooth } from './words.js';
 export const EVENTS_MAX = 20_000;
 
 /** How earlier versions word a change; their events have no details. */
-const OLD_CHANGE = /^\S+ \S+: (.*) \(by ([^()]*)\)(?:, which was at (\S+))?$/s;
+const OLD_CHANGE = /^\S+ \S+: (.*) \(by ([^()]*)\)$/s;
+const LATE = /, which was at (\S+)$/;
 const ASSIGNED = /(?:goes (?:back )?(?:from (\S+) )?to|starts (?:again )?on) (\S+)$/;
 
 export class History {
@@ -38,8 +39,10 @@ export class History {
       if (raw.number <= this.last) continue;
       const event = read(raw);
       this.events.push(event);
-      if (event.kind === 'node-lost' || event.reason === `${event.of[0]} was lost`) this.#nodes.set(event.of[0], event.at);
-      else if (event.reason !== undefined) this.#changed(event);
+      if (event.kind === 'node-lost' || (!event.isPerson && event.reason === `${event.of[0]} was lost`))
+        this.#nodes.set(event.of[0], event.at);
+      else if (event.isPerson) for (const name of event.of) this.#entry(name).cause = event;
+      else if (event.reason) this.#placed(event);
       else if (event.kind.startsWith('resource-')) this.#reported(event);
     }
     this.events.splice(0, this.events.length - EVENTS_MAX);
@@ -51,13 +54,14 @@ export class History {
     return this.#groups.get(group);
   }
 
-  #changed(event) {
+  /** A change that the cluster has made by itself. */
+  #placed(event) {
     const group = event.of[0];
     const entry = this.#entry(group);
-    const [, named, to] = (!event.isPerson && ASSIGNED.exec(event.reason)) || [];
-    if (!event.isPerson) entry.changedAt = event.at;
+    const [, named, to] = ASSIGNED.exec(event.reason) ?? [];
+    entry.changedAt = event.at;
     if (!to) {
-      if (event.isPerson || event.by === 'failover' || event.reason.endsWith(' is released')) entry.cause = event;
+      if (event.by === 'failover' || event.reason.endsWith(' is released')) entry.cause = event;
       return;
     }
     const lost = /^(\S+) was lost:/.exec(event.reason)?.[1];
@@ -81,20 +85,26 @@ export class History {
 }
 
 function read(raw) {
-  const event = { of: [], details: {}, ...raw, at: Date.parse(raw.time) };
-  const [, reason, by, madeAt] = (raw.kind === 'change' && OLD_CHANGE.exec(raw.text)) || [];
-  event.by = event.details.by ?? by;
-  event.reason = event.details.reason ?? reason ?? (event.by && raw.text);
-  event.isPerson = event.kind === 'hold' || Boolean(event.by?.includes('@'));
+  const event = { of: [], details: {}, ...raw };
   // A node that was away learns late what the others have done.
-  event.at = Date.parse(event.details.made_at ?? madeAt) || event.at;
+  event.at = Date.parse(LATE.exec(raw.text)?.[1]) || Date.parse(raw.time);
+  if (raw.kind === 'change') Object.assign(event, whoAndWhy(raw.text.replace(LATE, ''), event.details.by));
+  event.isPerson = raw.kind === 'hold' || Boolean(event.by?.includes('@'));
   return event;
+}
+
+/** The cluster's own changes are worded as their reasons. A person's reason follows what that person did. */
+function whoAndWhy(text, by) {
+  if (by) return { by, reason: by.includes('@') ? (/\(from \S+\): (.*)/s.exec(text)?.[1] ?? '') : text };
+  const [, reason, oldBy] = OLD_CHANGE.exec(text) ?? [];
+  // Without a reason, earlier versions list the keys that have changed.
+  return { by: oldBy, reason: oldBy?.includes('@') && / = |^no \w+/.test(reason) ? '' : reason };
 }
 
 /** The cause of a move in a few words: "a was lost", or "anna@b: kernel update". */
 export function whyOf(cause, group) {
   if (!cause) return undefined;
-  if (cause.isPerson) return cause.reason && !/ = |^no \w+/.test(cause.reason) ? `${cause.by}: ${cause.reason}` : `by ${cause.by}`;
+  if (cause.isPerson) return cause.reason ? `${cause.by}: ${cause.reason}` : `by ${cause.by}`;
   const end = cause.reason.lastIndexOf(`: ${group} `);
   return smooth(end > 0 ? cause.reason.slice(0, end) : cause.reason);
 }

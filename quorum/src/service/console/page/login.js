@@ -6,7 +6,14 @@ import { fullStop } from './words.js';
 
 const [form, token] = [byId('login-form'), byId('token')];
 
-const say = (...lines) => fill(byId('login-message'), lines.filter(Boolean).map((line) => fullStop(line[0].toUpperCase() + line.slice(1))).join(' '));
+const say = (...lines) =>
+  fill(
+    byId('login-message'),
+    lines
+      .filter(Boolean)
+      .map((line) => fullStop(line[0].toUpperCase() + line.slice(1)))
+      .join(' '),
+  );
 
 export function showLogin(refusal) {
   if (!byId('login').hidden) return;

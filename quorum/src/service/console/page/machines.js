@@ -24,21 +24,57 @@ function card(node) {
   const { name } = node;
   const { heard, version, memory } = picture.machines[name] ?? {};
   const hasLeft = node.state === 'offline' && node.leaving;
-  const tone = isMissed(node) ? 'bad' : hasLeft ? 'idle' : { online: 'good', paused: 'warn' }[node.state] ?? 'unknown';
+  const tone = isMissed(node)
+    ? 'bad'
+    : hasLeft
+      ? 'idle'
+      : ({ online: 'good', paused: 'warn' }[node.state] ?? 'unknown');
   const silent = silentSince(name);
-  const lastHeard = (heard ?? node.state === 'online') ? 'heard now' : silent ? `last heard ${clock(silent, { seconds: true })}` : 'not heard';
+  const lastHeard =
+    (heard ?? node.state === 'online')
+      ? 'heard now'
+      : silent
+        ? `last heard ${clock(silent, { seconds: true })}`
+        : 'not heard';
   const verb = node.avoided ? 'clear-node' : { online: 'pause', paused: 'resume' }[node.state];
-  return h('li', { class: tone, 'data-key': name },
-    h('div', { class: 'row' },
-      h('h3', { class: 'marked' }, name, ' ', node.owner && h('span', { class: 'tag', title: 'Owns the quorum disk' }, 'owner')),
-      h('span', { class: 'toned small' }, hasLeft ? 'left' : node.leaving ? 'leaving' : node.state)),
-    h('p', { class: 'faint small' }, lastHeard, version && ` · v${version}`),
+  return h(
+    'li',
+    { class: tone, 'data-key': name },
+    h(
+      'div',
+      { class: 'row' },
+      h(
+        'h3',
+        { class: 'marked' },
+        name,
+        ' ',
+        node.owner && h('span', { class: 'tag', title: 'Owns the quorum disk' }, 'owner'),
+      ),
+      h('span', { class: 'toned small' }, hasLeft ? 'left' : node.leaving ? 'leaving' : node.state),
+    ),
+    h('p', { class: 'faint small' }, lastHeard, version && heard && ` · v${version}`),
     node.avoided && h('p', { class: 'small' }, 'avoided: it was lost too often'),
-    memory ? gauge(memory) : [h('p', { class: 'faint small' }, 'memory unknown'), h('div', { class: 'gauge' })],
-    h('div', { class: 'row controls small' },
-      button(count(node.groups.length, 'group'), () => showOnly(name),
-        { 'data-key': 'groups', 'aria-label': `${count(node.groups.length, 'group')} on ${name}: show them` }),
-      h('span', {}, button('Why', () => openWhy({ node: name }), { 'aria-label': `Why: ${name}` }), verb && actionButton(verb, name))));
+    memory
+      ? gauge(memory)
+      : [
+          h('p', { class: 'faint small' }, version && !heard ? `v${version}` : 'memory unknown'),
+          h('div', { class: 'gauge' }),
+        ],
+    h(
+      'div',
+      { class: 'row controls small' },
+      button(count(node.groups.length, 'group'), () => showOnly(name), {
+        'data-key': 'groups',
+        'aria-label': `${count(node.groups.length, 'group')} on ${name}: show them`,
+      }),
+      h(
+        'span',
+        {},
+        button('Why', () => openWhy({ node: name }), { 'aria-label': `Why: ${name}` }),
+        verb && actionButton(verb, name),
+      ),
+    ),
+  );
 }
 
 function gauge({ total_bytes: total, available_bytes: available }) {
@@ -52,15 +88,27 @@ function gauge({ total_bytes: total, available_bytes: available }) {
 function disks({ disk, disks: several, owner }) {
   const list = several?.list ?? [{ disk: disk.name, state: owner ? 'current' : 'no owner' }];
   const mayFail = several?.may_fail ?? 0;
-  const margin = list.length === 1 ? 'the only one' : `${several.needed} needed, ${mayFail > 0 ? mayFail : 'none'} may still fail`;
+  const margin =
+    list.length === 1 ? 'the only one' : `${several.needed} needed, ${mayFail > 0 ? mayFail : 'none'} may still fail`;
   const line = (one) => {
     const [tone, state] = DISK_STATES[one.state] ?? ['unknown', one.state];
-    return h('li', { class: `marked small ${tone}` }, h('code', {}, one.disk), ' ', h('span', { class: 'toned' }, state));
+    return h(
+      'li',
+      { class: `marked small ${tone}` },
+      h('code', {}, one.disk),
+      ' ',
+      h('span', { class: 'toned' }, state, one.counts === false && !one.spare && ', no vote yet'),
+    );
   };
   return [
-    h('p', {}, h('strong', {}, list.length === 1 ? 'Quorum disk' : `${list.length} quorum disks`),
+    h(
+      'p',
+      {},
+      h('strong', {}, list.length === 1 ? 'Quorum disk' : `${list.length} quorum disks`),
+      several?.changing && ' · being changed',
       ` · ${margin} · ${owner ? `held by ${owner}` : 'no owner is known'} `,
-      button('Why', () => openWhy({ disk: true }), { class: 'quiet small', 'aria-label': 'Why: quorum disk' })),
+      button('Why', () => openWhy({ disk: true }), { class: 'quiet small', 'aria-label': 'Why: quorum disk' }),
+    ),
     h('ul', {}, list.map(line)),
   ];
 }

@@ -16,7 +16,17 @@ import { showVerdict } from './verdict.js';
 import { showWhy } from './why.js';
 import { names } from './words.js';
 
-const PARTS = [showProblems, showFailures, showMachines, showGroups, showEvents, showTimeline, showSource, showWhy, showAction];
+const PARTS = [
+  showProblems,
+  showFailures,
+  showMachines,
+  showGroups,
+  showEvents,
+  showTimeline,
+  showSource,
+  showWhy,
+  showAction,
+];
 const THEMES = ['system', 'dark', 'light'];
 
 let drawnAt = 0;

@@ -2,7 +2,7 @@
 
 import { openAction } from './actions.js';
 import { button, byId, copyButton, fill, h } from './dom.js';
-import { isStale, picture } from './feed.js';
+import { picture } from './feed.js';
 import { cornered, faultOf, generalProblems, isDown, isMissed, isUnderWay, mayOperate } from './standing.js';
 import { lastEventAt, silentSince, sinceOf, whatAbout } from './standing.js';
 import { openWhy } from './why.js';
@@ -17,22 +17,36 @@ export function showProblems() {
   const all = problemsOf(picture.status);
   byId('problems').hidden = !all.length;
   fill(byId('problem-list'), all.slice(0, SHOWN_MAX).map(card));
-  fill(byId('problem-rest'), all.length > SHOWN_MAX && `And ${count(all.length - SHOWN_MAX, 'more problem')}, marked below.`);
+  fill(
+    byId('problem-rest'),
+    all.length > SHOWN_MAX && `And ${count(all.length - SHOWN_MAX, 'more problem')}, marked below.`,
+  );
 }
 
-function card({ tone = 'bad', title, since, reason, command, action, why }) {
+function card({ tone = 'bad', title, since, reason, aside, command, action, why }) {
   const primary = { class: 'primary' };
   let next = command && copyButton('Copy command', command, primary);
   if (why) next = button('Show why', () => openWhy(why), { ...primary, 'aria-label': `Show why: ${title}` });
   if (action && mayOperate(action.group)) {
-    next = button(action.label, () => openAction(action.verb, action.group), { ...primary, disabled: isStale() });
+    next = button(action.label, () => openAction(action.verb, action.group), primary);
   }
-  return h('li', { class: `panel ${tone}`, 'data-key': title },
-    h('div', { class: 'marked' },
+  return h(
+    'li',
+    { class: `panel ${tone}`, 'data-key': `${title} ${command}` },
+    h(
+      'div',
+      { class: 'marked' },
       h('h3', {}, title),
-      since && h('p', { class: 'faint small' }, `since ${clock(since)}, for ${span(Math.max(1000, now() - since))}`)),
-    h('p', { class: 'output' }, fullStop(capital(clip(reason, 400)))),
-    next && h('div', { class: 'next' }, next, h('code', { class: 'faint' }, command)));
+      since && h('p', { class: 'faint small' }, `since ${clock(since)}, for ${span(Math.max(1000, now() - since))}`),
+    ),
+    h(
+      'div',
+      {},
+      h('p', { class: 'output' }, fullStop(capital(clip(reason, 400)))),
+      aside && h('p', { class: 'faint small' }, aside),
+    ),
+    next && h('div', { class: 'next' }, next, h('code', { class: 'faint' }, command)),
+  );
 }
 
 function problemsOf(status) {
@@ -43,7 +57,10 @@ function problemsOf(status) {
   const missed = status.nodes.filter(isMissed);
   const stopped = status.groups.filter((group) => group.wanted && group.state === 'stopped');
   // Without an owner, that is the one problem of all groups that wait.
-  const ofGroups = status.groups.filter((group) => status.owner || group.state !== 'waiting').map(ofGroup).filter(Boolean);
+  const ofGroups = status.groups
+    .filter((group) => status.owner || group.state !== 'waiting')
+    .map(ofGroup)
+    .filter(Boolean);
   const problems = [
     ...general.map((problem) => ofCluster(status, problem)),
     stopped.length && {
@@ -57,7 +74,8 @@ function problemsOf(status) {
       tone: 'warn',
       title: `${name} is offline`,
       since: silentSince(name),
-      reason: `Switch ${name} on, or run this command on it. If it is gone for good: qctl node evict ${name} --yes`,
+      reason: `Switch ${name} on, or run this command on it`,
+      aside: ['If it is gone for good: ', h('code', {}, `qctl node evict ${name} --yes`)],
       command: 'qctl cluster start',
     })),
     ...ofGroups,
@@ -88,12 +106,26 @@ function overridingProblem(status, general) {
 }
 
 function ofCluster(status, problem) {
-  if (problem.startsWith('nobody owns the quorum disk')) {
+  if (problem.startsWith('nobody owns the quorum')) {
     return {
       title: 'Nobody owns the quorum disk',
       since: lastEventAt('suspected', 'disk-ended', 'term-ended'),
       reason: 'Nothing starts or moves without an owner. See whether the disk responds, and who holds it',
       command: `qctl disk show ${quoted(status.disk.name)}`,
+    };
+  }
+  const silent = status.disks?.list.find(({ disk }) =>
+    problem.replace(',', ' ').startsWith(`the quorum disk ${disk} `),
+  );
+  if (silent) {
+    const disk = quoted(silent.disk);
+    return {
+      tone: 'warn',
+      title: 'A quorum disk does not respond',
+      since: lastEventAt('quorum-disk'),
+      reason: problem,
+      aside: 'Bring it back. The command is for a disk that is gone for good.',
+      command: `qctl cluster disk ${silent.counts ? `replace ${disk} NEW` : `remove ${disk}`}`,
     };
   }
   const title = capital(clip(problem.split(/[:,] /)[0], 80));
@@ -112,12 +144,27 @@ function ofGroup(group) {
   if (group.state === 'stopped' || (isUnderWay(group) && !(now() - since > UNDER_WAY_MAX_MS))) return null;
   if (group.held && !picture.status.hold) {
     const action = { verb: 'unhold', group: name, label: 'End the hold' };
-    return { title: `${name} is down, and held`, since, reason: explained.reason, command: `qctl group unhold ${name}`, action };
+    return {
+      title: `${name} is down, and held`,
+      since,
+      reason: explained.reason,
+      command: `qctl group unhold ${name}`,
+      action,
+    };
   }
   return { ...explained, since, title: `${name} ${group.state === 'failed' ? 'has failed' : 'is down'}` };
 }
 
 function ofCornered({ name, obstacles }) {
-  const reason = Object.entries(obstacles).map(([node, why]) => `${node} ${why}`).join('; ') || 'No other machine would take it';
-  return { tone: 'warn', title: `${name} could not fail over`, reason, command: `qctl why ${name}`, why: { group: name } };
+  const reason =
+    Object.entries(obstacles)
+      .map(([node, why]) => `${node} ${why}`)
+      .join('; ') || 'No other machine would take it';
+  return {
+    tone: 'warn',
+    title: `${name} could not fail over`,
+    reason,
+    command: `qctl why ${name}`,
+    why: { group: name },
+  };
 }

@@ -12,8 +12,13 @@ export function showSource() {
     member: `${own} is in contact with the owner, ${owner}`,
   }[role];
   const marked = (tone, text) => h('span', { class: `marked ${tone} ${tone === 'good' ? '' : 'toned'}` }, text);
-  fill(byId('source'),
+  fill(
+    byId('source'),
     marked(isStale() ? 'bad' : 'good', `Answered by ${own}, ${age < 1500 ? 'just now' : `${span(age)} ago`}`),
-    !isStale() && (contact ? h('span', {}, contact) : marked('warn', `${own} cannot ask an owner: this is only what it knows itself`)),
-    h('span', { title: 'How far its copy of the database is' }, `position ${position}`));
+    !isStale() &&
+      (contact
+        ? h('span', {}, contact)
+        : marked('warn', `${own} cannot ask an owner: this is only what it knows itself`)),
+    h('span', { title: 'How far its copy of the database is' }, `position ${position}`),
+  );
 }

@@ -17,20 +17,40 @@ export function showTimeline() {
   const incidents = incidentsOf(failovers.filter((move) => move.at > begin));
   const known = events[0]?.at ?? now();
   const quarters = [0, 1, 2, 3].map((quarter) => begin + (quarter * DAY_MS) / 4);
-  const mark = (one) => h('div', { class: 'failover bad', style: { left: share(one.at) }, title: `${clock(one.at)} ${inWords(one)}` });
-  const line = (one) => h('li', { class: 'bad' }, h('time', { class: 'faint' }, clock(one.at, { seconds: true })), h('bdi', {}, inWords(one)));
+  const mark = (one) =>
+    h('div', { class: 'failover bad', style: { left: share(one.at) }, title: `${clock(one.at)} ${inWords(one)}` });
+  const line = (one) =>
+    h(
+      'li',
+      { class: 'bad' },
+      h('time', { class: 'faint' }, clock(one.at, { seconds: true })),
+      h('bdi', {}, inWords(one)),
+    );
   const earlier = incidents.length - LISTED_MAX;
-  fill(byId('timeline'),
-    h('div', { class: 'track', role: 'img', 'aria-label': `${count(incidents.length, 'failover')} in the last 24 hours` },
+  fill(
+    byId('timeline'),
+    h(
+      'div',
+      { class: 'track', role: 'img', 'aria-label': `${count(incidents.length, 'failover')} in the last 24 hours` },
       known > begin && h('div', { class: 'before', style: { width: share(known) } }),
       quarters.slice(1).map((time) => h('div', { class: 'tick', style: { left: share(time) } })),
-      incidents.slice(-200).map(mark)),
-    h('div', { class: 'scale', 'aria-hidden': 'true' }, quarters.map((time) => h('span', {}, hourAndMinute(time))), h('span', {}, 'now')),
+      incidents.slice(-200).map(mark),
+    ),
+    h(
+      'div',
+      { class: 'scale', 'aria-hidden': 'true' },
+      quarters.map((time) => h('span', {}, hourAndMinute(time))),
+      h('span', {}, 'now'),
+    ),
     h('ol', { class: 'events' }, incidents.slice(-LISTED_MAX).reverse().map(line)),
-    h('p', { class: 'faint small' },
+    h(
+      'p',
+      { class: 'faint small' },
       !incidents.length && 'No failover. ',
       earlier > 0 && `${count(earlier, 'earlier failover')}. `,
-      known > begin && `The events here begin at ${clock(known)}.`));
+      known > begin && `The events here begin at ${clock(known)}.`,
+    ),
+  );
 }
 
 function incidentsOf(moves) {

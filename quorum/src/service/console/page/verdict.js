@@ -24,6 +24,7 @@ export function showVerdict() {
 function unanswered(status) {
   if (!status) return ['unknown', 'The cluster does not answer.'];
   const then = clock(now() - (Date.now() - picture.confirmedAt));
+  if (!picture.error) return ['unknown', `${status.seen_by} is slow to answer. What you see is from ${then}.`];
   return ['unknown', `No answer from ${status.seen_by} since ${then}. What you see is from then.`];
 }
 
@@ -38,10 +39,13 @@ function judge(status) {
   const missed = status.nodes.filter(isMissed);
   // Without an owner this machine cannot know what the others run.
   if (!status.owner) {
-    const guess = down.length ? ` As far as ${status.seen_by} knows, ${namesOf(down)} ${verb(down, 'is', 'are')} down.` : '';
+    const guess = down.length
+      ? ` As far as ${status.seen_by} knows, ${namesOf(down)} ${verb(down, 'is', 'are')} down.`
+      : '';
     return ['bad', sentence(general ?? 'nobody owns the quorum disk') + guess];
   }
-  if (down.length) return [down.every(isPlanned) ? 'warn' : 'bad', down.length === 1 ? oneDown(down[0]) : manyDown(down, missed)];
+  if (down.length)
+    return [down.every(isPlanned) ? 'warn' : 'bad', down.length === 1 ? oneDown(down[0]) : manyDown(down, missed)];
   const faulty = status.groups.find((group) => group.wanted && faultOf(group));
   if (faulty) return ['warn', sentence(`${faulty.name} ${faulty.why}`)];
   if (general) return ['warn', sentence(general)];
@@ -51,7 +55,8 @@ function judge(status) {
     const since = sinceText(earliest(missed.map((node) => silentSince(node.name))));
     return ['warn', `${namesOf(missed)} ${verb(missed, 'is', 'are')} offline${since}. ${running}`];
   }
-  if (status.hold) return ['warn', `The cluster is held until ${clock(Date.parse(status.hold.until))}: nothing fails over.`];
+  if (status.hold)
+    return ['warn', `The cluster is held until ${clock(Date.parse(status.hold.until))}: nothing fails over.`];
   if (!status.healthy) return ['warn', running];
   if (status.nodes.filter((node) => ['online', 'paused'].includes(node.state)).length === 1) {
     return ['good', 'All is well, but there is no second machine to take over.'];
@@ -64,6 +69,8 @@ function judge(status) {
 function oneDown(group) {
   if (isPlanned(group)) return sentence(`${group.name} ${group.why} (${whyUnderWay(group)})`);
   const down = `${group.name} is down${sinceText(sinceOf(group))}`;
+  if (group.why.endsWith('until its lease is over'))
+    return `${down}: ${group.node} is silent. It can start elsewhere when its lease there is over.`;
   const cause = isUnderWay(group) && group.state !== 'waiting' && whyUnderWay(group);
   if (cause) return `${down}: ${fullStop(clip(cause, 100))} ${sentence(`it ${group.why}`)}`;
   return fullStop(`${down}: ${clip(whatAbout(group).split('\n')[0], 120)}`);
@@ -73,7 +80,9 @@ function manyDown(down, missed) {
   if (down.every(isPlanned)) return `${namesOf(down)} are starting or moving.`;
   const cause = missed.length ? `: ${namesOf(missed)} ${verb(missed, 'is', 'are')} offline` : '';
   const coming = down.filter(isUnderWay).length;
-  const hope = coming ? ` ${coming === down.length ? 'They are' : `${coming} of them ${coming === 1 ? 'is' : 'are'}`} about to start.` : '';
+  const hope = coming
+    ? ` ${coming === down.length ? 'They are' : `${coming} of them ${coming === 1 ? 'is' : 'are'}`} about to start.`
+    : '';
   return `${namesOf(down)} are down${sinceText(earliest(down.map(sinceOf)))}${cause}.${hope}`;
 }
 

@@ -13,7 +13,16 @@ const SHOWN_MAX = 12;
 /** The cause of an event is among this many before it. */
 const BEFORE_MAX = 40;
 const CAUSES = ['node-lost', 'node-joined', 'suspected', 'node-fenced'];
-const OF_DISK = ['suspected', 'disk-held', 'disk-exposed', 'disk-ended', 'epoch', 'gives-way', 'node-fenced', 'quorum-disk'];
+const OF_DISK = [
+  'suspected',
+  'disk-held',
+  'disk-exposed',
+  'disk-ended',
+  'epoch',
+  'gives-way',
+  'node-fenced',
+  'quorum-disk',
+];
 
 const dialog = byId('why');
 let subject;
@@ -33,27 +42,53 @@ export function showWhy() {
   const group = groupNamed(subject.group);
   const events = subject.disk ? picture.history.events.filter((event) => OF_DISK.includes(event.kind)) : because(name);
   const plain = { class: '' };
-  fill(dialog, h('div', {},
-    h('h2', { id: 'why-title', tabindex: '-1' }, subject.disk ? 'The quorum disk' : name),
-    group ? ofGroup(group) : h('p', { class: 'note' }, ofOther()),
-    part(`Events, as ${picture.status.seen_by} knows them`, events.slice(-SHOWN_MAX).map(eventLine), 'events'),
-    commandLine(`qctl why ${name}`),
-    h('div', { class: 'buttons', 'data-key': 'buttons' },
-      group && faultOf(group) && group.state === 'online' && actionButton('clear', name, plain),
-      group && verbsOf(group).map((verb) => actionButton(verb, name, plain)),
-      button('Close', () => dialog.close(), plain))));
+  fill(
+    dialog,
+    h(
+      'div',
+      {},
+      h('h2', { id: 'why-title', tabindex: '-1' }, subject.disk ? 'The quorum disk' : name),
+      group ? ofGroup(group) : h('p', { class: 'note' }, ofOther()),
+      part(`Events, as ${picture.status.seen_by} knows them`, events.slice(-SHOWN_MAX).map(eventLine), 'events'),
+      commandLine(`qctl why ${name}`),
+      h(
+        'div',
+        { class: 'buttons', 'data-key': 'buttons' },
+        group && faultOf(group) && group.state === 'online' && actionButton('clear', name, plain),
+        group && verbsOf(group).map((verb) => actionButton(verb, name, plain)),
+        button('Close', () => dialog.close(), plain),
+      ),
+    ),
+  );
 }
 
-const part = (title, lines, kind) => lines.length > 0 && h('div', {}, h('h3', {}, title), h('ul', { class: kind }, lines));
+const part = (title, lines, kind) =>
+  lines.length > 0 && h('div', {}, h('h3', {}, title), h('ul', { class: kind }, lines));
 
 function ofGroup(group) {
   const resource = ([name, { kind, state, why }]) =>
-    h('li', { class: 'output' }, h('strong', {}, name), ` (${kind}) ${state}`, why && !group.why.includes(why) && `: ${why}`);
-  const next = group.state === 'online' && `If ${group.node} fails, ${group.next ? `it starts on ${group.next}` : 'it has nowhere to go'}.`;
+    h(
+      'li',
+      { class: 'output' },
+      h('strong', {}, name),
+      ` (${kind}) ${state}`,
+      why && !group.why.includes(why) && `: ${why}`,
+    );
+  const next =
+    group.state === 'online' &&
+    `If ${group.node} fails, ${group.next ? `it starts on ${group.next}` : 'it has nowhere to go'}.`;
   return [
-    h('div', { class: `note ${toneOf(group)}` }, h('p', { class: 'output' }, fullStop(`${group.name} ${group.why}`)), next && h('p', {}, next)),
+    h(
+      'div',
+      { class: `note ${toneOf(group)}` },
+      h('p', { class: 'output' }, fullStop(`${group.name} ${group.why}`)),
+      next && h('p', {}, next),
+    ),
     part('Resources', Object.entries(group.resources).map(resource)),
-    part('Machines that cannot take it', Object.entries(group.obstacles).map(([node, why]) => h('li', {}, `${node} ${why}`))),
+    part(
+      'Machines that cannot take it',
+      Object.entries(group.obstacles).map(([node, why]) => h('li', {}, `${node} ${why}`)),
+    ),
   ];
 }
 
@@ -62,7 +97,8 @@ function ofOther() {
   if (subject.disk) return owner ? `It is held by ${owner}.` : 'It has no owner that this machine knows.';
   const node = nodes.find((one) => one.name === subject.node);
   if (!node) return 'It no longer exists.';
-  return `${node.name} is ${node.state}${node.owner ? ', and owns the quorum disk' : ''}. Addresses: ${node.addresses.join(', ')}`;
+  const owns = node.owner ? ', and owns the quorum disk' : '';
+  return `${node.name} is ${node.state}${owns}. Addresses: ${node.addresses.join(', ')}`;
 }
 
 /** The last events about a name, and what happened shortly before to the machines that they mention. */
