@@ -9,7 +9,8 @@ use crate::exit::{Exit, Failure};
 use crate::log::cluster::{Rest, make_log};
 use crate::output::{GOOD, Report, WARN};
 use quorum::service::founding::Recovery;
-use quorum::service::requests::{GoAlone, ReturnToCluster};
+use quorum::service::requests::{GiveUpDisks, GoAlone, ReturnToCluster};
+use quorum_core::ids::Position;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -29,6 +30,8 @@ Examples:
   qctl cluster start           then on the others
   qctl cluster recover --disk /dev/disk/by-id/wwn-0x6001405abc99 --yes
       the same on another disk: the others find it by themselves
+  qctl cluster recover --disk /dev/mapper/new --without b --yes
+      a majority of several disks is lost; b is off, and all others are asked
   qctl cluster recover --no-disk --yes
       run everything on this machine, without any disk, until it is back
 
@@ -44,6 +47,9 @@ pub(super) struct Args {
     /// Run the services on this machine without the quorum disk, which does not answer, until it does
     #[arg(long, conflicts_with_all = ["disk", "from", "token", "wwid", "dry_run"])]
     no_disk: bool,
+    /// This node is off, and is emptied or invited anew before it sees a disk again; for a set of disks
+    #[arg(long, value_name = "NODE", conflicts_with = "no_disk")]
+    without: Vec<String>,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -51,13 +57,77 @@ pub(super) struct Args {
 }
 
 impl Args {
+    /// Has every node that is on give the disks of the set up, and waits until this machine's service has ended. False after a dry run.
+    fn agree(&self, context: &mut Context) -> Result<bool, Failure> {
+        start::service(&self.host)?;
+        let mut wish = GiveUpDisks {
+            without: self.without.clone(),
+            binds: false,
+            ends: false,
+        };
+        let copies = when_ready(context, || self.host.ask(&wish, LISTENS_MAX))?.copies;
+        let own = self.host.status()?.seen_by;
+        let position = |node: &String| copies.get(node)?.parse::<Position>().ok();
+        let newest = copies.keys().max_by_key(|node| position(node));
+        let newer = newest.filter(|node| position(node) > position(&own));
+        if let Some(node) = newer.filter(|_| self.from.is_none()) {
+            let message = format!("{node} has changes that {own} lacks. Nothing was changed");
+            return Err(Failure::new(
+                Exit::Unsafe,
+                message,
+                format!("the same command on {node}"),
+            ));
+        }
+        if !self.consent.yes {
+            let nodes: Vec<&str> = copies.keys().map(String::as_str).collect();
+            let mut message = format!(
+                "{} would give up all present quorum disks, and go on with a single one and the copy of {own}. Running groups stand still meanwhile",
+                nodes.join(" and ")
+            );
+            for node in &self.without {
+                message += &format!(
+                    ". If {node} ever reaches a majority of the old disks without hearing the others, the same services run twice"
+                );
+            }
+            if self.consent.dry_run {
+                context.output.message(&message);
+                return Ok(false);
+            }
+            return Err(Failure::new(
+                Exit::Unsafe,
+                message,
+                "the same command with --yes",
+            ));
+        }
+        wish.binds = true;
+        when_ready(context, || self.host.ask(&wish, LISTENS_MAX))?;
+        wish.ends = true;
+        // A service that does not end is reported by the next step.
+        let _may_end_first = self.host.ask(&wish, LOOK_MAX);
+        let until = Instant::now() + LOOK_MAX;
+        while start::answers(&self.host) && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(true)
+    }
+
     /// Makes the log, and starts this machine's service on it.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.no_disk {
             return alone(context, &self.host, self.consent.yes);
         }
-        let recovery = Recovery::new(&self.host.places(), self.from.as_deref());
-        let recovery = recovery.map_err(|why| not_a_node(&why))?;
+        let read = || {
+            let recovery = Recovery::new(&self.host.places(), self.from.as_deref());
+            recovery.map_err(|why| not_a_node(&why))
+        };
+        let has_set = match self.host.status() {
+            Ok(status) => status.disks.is_some(),
+            Err(_) => read()?.has_set(),
+        };
+        if has_set && !self.agree(context)? {
+            return Ok(Exit::Done);
+        }
+        let recovery = read()?;
         let last = recovery.position();
         let mut consent = self.consent.clone();
         consent.vouches = Some(format!(
@@ -102,22 +172,29 @@ impl Args {
     }
 }
 
-/// Does without the disk, on this machine alone.
-fn alone(context: &mut Context, host: &Host, yes: bool) -> Result<Exit, Failure> {
-    start::service(host)?;
+/// Asks again for as long as the service still listens for the other nodes.
+fn when_ready<T>(
+    context: &mut Context,
+    ask: impl Fn() -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let until = Instant::now() + LISTENS_MAX;
     loop {
-        match host.ask(&GoAlone { yes }, LOOK_MAX) {
-            Ok(_) => break,
-            Err(why) if why.exit != Exit::NotReady || Instant::now() >= until => {
+        match ask() {
+            Err(why) if why.exit == Exit::NotReady && Instant::now() < until => {}
+            answer => {
                 context.output.progress("");
-                return Err(why);
+                return answer;
             }
-            Err(_) => {}
         }
         context.output.progress("listening for the others");
         std::thread::sleep(Duration::from_millis(100));
     }
+}
+
+/// Does without the disk, on this machine alone.
+fn alone(context: &mut Context, host: &Host, yes: bool) -> Result<Exit, Failure> {
+    start::service(host)?;
+    when_ready(context, || host.ask(&GoAlone { yes }, LOOK_MAX))?;
     wait_for_owner(context, host)?;
     let status = host.status()?;
     let alone = Alone {

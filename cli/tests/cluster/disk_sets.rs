@@ -137,3 +137,42 @@ fn a_cluster_begins_on_three_disks_and_starts_again_on_any_two() {
     until_owner(&world, "b");
     assert_eq!(shop(&world, "b"), "open");
 }
+
+#[test]
+fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_cluster() {
+    let world = World::cluster(&["a", "b", "c"]);
+    let [second, third] = add(&world);
+    set(&world, "a", "open");
+    let new = world.another_disk("new");
+    let recover = |more: &[&str]| {
+        let recover = ["cluster", "recover", "--disk", &new.disk];
+        world.run("a", &[&recover[..], more].concat())
+    };
+    recover(&["--yes"]).refused(107, "has an owner");
+
+    let addresses = [&second, &third].map(|disk| disk.address().to_owned());
+    drop((second, third));
+    world.kill_host("c");
+    until("the cluster to be without an owner", || {
+        let has_none = |host| world.run(host, &["status"]).document["owner"].is_null();
+        let nodes = world.run("a", &["status"]).document["nodes"].take();
+        (has_none("a") && has_none("b") && nodes[2]["state"] == "offline").then_some(())
+    });
+    recover(&["--yes"]).refused(107, "c does not answer");
+    recover(&["--without=b", "--without=c", "--yes"]).refused(107, "b is on");
+    recover(&["--without=c"]).refused(107, "would give up");
+    recover(&["--without=c", "--yes"]).done();
+    until("b to follow", || {
+        let status = world.run("b", &["status"]).document;
+        (status["owner"] == "a" && status["disk"]["name"] == new.disk.as_str()).then_some(())
+    });
+    set(&world, "b", "closed");
+
+    // The old disks come back, and b goes on with the new one.
+    let _back = [("second", &addresses[0]), ("third", &addresses[1])]
+        .map(|(name, address)| Target::serve(&world.file(name), address));
+    world.kill_host("a");
+    until_owner(&world, "b");
+    assert_eq!(shop(&world, "b"), "closed");
+    assert_eq!(disks(&world, "b")["list"][0]["disk"], new.disk.as_str());
+}

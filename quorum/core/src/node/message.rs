@@ -121,6 +121,29 @@ pub enum Message {
         #[n(1)]
         why: Option<String>,
     },
+    /// The sender is about to give the quorum disks up, and to begin anew on another one.
+    #[n(40)]
+    GiveUp {
+        /// By which the sender knows the answer.
+        #[n(0)]
+        ticket: u64,
+        /// This node is to note durably that it owns nothing from now on. Else it is only asked whether it would.
+        #[n(1)]
+        binds: bool,
+    },
+    /// Whether it does.
+    #[n(41)]
+    GivenUp {
+        /// Of the [`Message::GiveUp`].
+        #[n(0)]
+        ticket: u64,
+        /// How far its copy of the database is.
+        #[n(1)]
+        copy: Position,
+        /// Why it does not.
+        #[n(2)]
+        why: Option<String>,
+    },
 }
 
 /// Somebody asks for a change.

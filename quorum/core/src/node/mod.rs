@@ -297,7 +297,9 @@ impl Node {
             Message::HandedOver => self.push(Output::Disk(DiskOrder::LookForMark)),
             Message::Greeting => self.report_anew(from),
             // Between drivers.
-            Message::Look { .. }
+            Message::GiveUp { .. }
+            | Message::GivenUp { .. }
+            | Message::Look { .. }
             | Message::Looked { .. }
             | Message::Have { .. }
             | Message::Has { .. }

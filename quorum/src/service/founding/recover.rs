@@ -91,6 +91,13 @@ impl Recovery {
         self.omits_files
     }
 
+    /// Whether the cluster has a set of quorum disks. Then every node that is on must have agreed to
+    /// [`GiveUpDisks`](crate::service::requests::GiveUpDisks) before the new log is written.
+    #[must_use]
+    pub fn has_set(&self) -> bool {
+        self.copy.views().cluster.disks.is_some()
+    }
+
     /// The name of the cluster's current quorum disk.
     #[must_use]
     pub fn disk(&self) -> String {

@@ -215,6 +215,7 @@ impl Service {
     #[must_use]
     pub fn run(mut self) -> bool {
         end_with_any_thread();
+        self.heed_note();
         if self.seat.without_disk {
             self.ask_quorum_disk();
         }
@@ -239,6 +240,7 @@ impl Service {
             self.answer_people();
             self.finish_surveys();
             self.finish_sights();
+            self.mind_giving_up();
             self.go_on_with_changes();
             self.callers.watches.go_on(self.node.copy());
         }

@@ -84,6 +84,10 @@ impl Service {
                     units,
                     prospects,
                 }) => self.had(from, ticket, &units, &prospects),
+                Ok(Message::GiveUp { ticket, binds }) => self.give_up_for(from, ticket, binds),
+                Ok(Message::GivenUp { ticket, copy, why }) => {
+                    self.disks.giving_up.came(from, ticket, copy, why);
+                }
                 Ok(Message::See { ticket, disk }) => self.look_for_disk(from, ticket, disk),
                 Ok(Message::Seen { ticket, why }) => self.sights.came(from, ticket, why),
                 Ok(message) => self.node.message(clock(), from, message),

@@ -10,7 +10,7 @@ use crate::host::now;
 use crate::service::admin::{Ask, Envelope, Outcome, Problem, Reply, Verb as Method};
 use crate::service::comms::Guest;
 use crate::service::requests::{
-    ForgetCluster, GoAlone, Invite, PlanConfig, Reseat, ReturnToCluster, Terms,
+    ForgetCluster, GiveUpDisks, GoAlone, Invite, PlanConfig, Reseat, ReturnToCluster, Terms,
 };
 use quorum_core::Instant;
 use quorum_core::change::{Change, Verb, code};
@@ -174,6 +174,9 @@ impl Service {
             Method::Post if ask.is::<ForgetCluster>() => self.forget_cluster(ask),
             Method::Post if ask.is::<ReturnToCluster>() => {
                 ask.with(|ask, wish| self.return_to_cluster(ask, &wish));
+            }
+            Method::Post if ask.is::<GiveUpDisks>() => {
+                ask.with(|ask, wish| self.give_up_disks(ask, wish));
             }
             Method::Post if ask.is::<GoAlone>() => self.go_alone(ask),
             Method::Post if ask.is::<Reseat>() => {

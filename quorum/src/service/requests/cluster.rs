@@ -42,6 +42,27 @@ pub struct WantDisks {
     pub present: NewDisk,
 }
 
+/// Asks every node whether the quorum disks may be given up for a recovery on this one.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GiveUpDisks {
+    /// The nodes that are off, by a person's word. Every other one has to answer.
+    #[serde(default)]
+    pub without: Vec<String>,
+    /// Each node notes that it takes none of the disks any more. Else nothing is changed.
+    #[serde(default)]
+    pub binds: bool,
+    /// They all have, and this node's service ends. Its answer may not come.
+    #[serde(default)]
+    pub ends: bool,
+}
+
+/// Every node that is on agrees.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GivenUp {
+    /// How far the copy of the database is on each of them.
+    pub copies: std::collections::BTreeMap<String, String>,
+}
+
 /// A quorum disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NewDisk {

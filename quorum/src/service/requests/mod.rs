@@ -27,8 +27,9 @@ pub use access::{
     LogOut, May, OpenAccess, RevokeAccess, WhoAmI,
 };
 pub use cluster::{
-    ForgetCluster, Forgotten, GoAlone, HoldCluster, Invitation, Invite, NewDisk, ReturnToCluster,
-    Returned, StartCluster, StopCluster, UnholdCluster, WantDisk, WantDisks, WentAlone,
+    ForgetCluster, Forgotten, GiveUpDisks, GivenUp, GoAlone, HoldCluster, Invitation, Invite,
+    NewDisk, ReturnToCluster, Returned, StartCluster, StopCluster, UnholdCluster, WantDisk,
+    WantDisks, WentAlone,
 };
 pub use config::{DeleteConfig, GetConfig, SetConfig, WatchConfig};
 pub use groups::{
@@ -181,6 +182,7 @@ requests! {
     Post   "/cluster/unhold"                      UnholdCluster    => Changed;
     Post   "/cluster/disk"                        WantDisk         => Changed;
     Post   "/cluster/disks"                       WantDisks        => Changed;
+    Post   "/cluster/give-up"                     GiveUpDisks      => GivenUp;
     Post   "/cluster/invite"                      Invite           => Invitation;
     Post   "/cluster/forget"                      ForgetCluster    => Forgotten;
     Post   "/cluster/return"                      ReturnToCluster  => Returned;

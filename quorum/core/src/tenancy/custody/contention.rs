@@ -64,6 +64,8 @@ pub struct Contention {
     leaves: bool,
     runs: bool,
     was_refused: bool,
+    /// The last arbiter stopped with commands under way, so the next one waits even when the node asks for it.
+    must_rest: bool,
     /// The next arbiter starts then, unless the node asks for one before.
     rests_until: Instant,
     steps: VecDeque<Step>,
@@ -103,7 +105,7 @@ impl Contention {
             }
             ArbiterOrder::Contend => {
                 (self.wanted, self.in_line) = (true, false);
-                if !self.runs {
+                if !self.runs && !self.must_rest {
                     return self.start();
                 }
                 Step::MayTake
@@ -134,6 +136,7 @@ impl Contention {
 
     fn start(&mut self) {
         if !self.leaves && !std::mem::replace(&mut self.runs, true) {
+            self.must_rest = false;
             self.steps.push_back(Step::Start {
                 in_line: self.in_line,
                 asks_first: self.asks_first,
@@ -158,6 +161,7 @@ impl Contention {
             self.report(Turn::Owner);
         } else if let Event::Stopped(why) = event {
             self.was_refused = matches!(why, Stopped::Refused(_));
+            self.must_rest = matches!(why, Stopped::SelfStop { .. });
             if !self.in_line {
                 self.report(Turn::Ended(ended(why)));
             }

@@ -1,4 +1,4 @@
-//! The rules of a set of quorum disks, each by name. `quorum/sim/tests/disk_sets.rs` has a world for each that fails without it.
+//! The rules of a set of quorum disks, each by name. `quorum/sim/tests/cluster_guards.rs` names a script for each that ends differently without it.
 
 crate::guards::guards! {
     /// An owner's proof is the oldest one of a majority, not the newest one of any disk.
@@ -23,8 +23,6 @@ crate::guards::guards! {
     JoinerGetsAll,
     /// A new owner counts earlier leases from the latest moment of its disks.
     LatestDiskCountsLeases,
-    /// A new owner counts the leases of its own earlier terms.
-    OwnLeasesCount,
     /// During a change both sets need a majority.
     BothSetsCount,
     /// A disk with an empty log has no vote.

@@ -33,7 +33,8 @@ pub use link::OWNER;
 pub use term_log::{Replayed, TermLog};
 
 use crate::Instant;
-use crate::node::{self, Node, Now};
+use crate::membership::Role;
+use crate::node::{self, DiskOrder, Node, Now};
 use link::{Link, Orders};
 use several::Several;
 use single::Single;
@@ -54,6 +55,10 @@ pub struct Start {
 pub struct Custody {
     disks: Disks,
     orders: Orders,
+    /// It leaves the disks alone, whatever the node wants.
+    abstains: bool,
+    /// What the node has wanted last.
+    wish: Option<DiskOrder>,
 }
 
 #[derive(Debug)]
@@ -69,6 +74,8 @@ impl Custody {
         Self {
             disks: Disks::Single(Box::new(Single::new(Slot::FIRST, start))),
             orders: Orders::default(),
+            abstains: false,
+            wish: None,
         }
     }
 
@@ -127,10 +134,17 @@ impl Custody {
         }
         if let node::Output::Disk(order) = output {
             link.push(Output::Node(output));
-            return match &mut self.disks {
-                Disks::Single(single) => single.order_disk(link, order),
-                Disks::Several(several) => several.order_disk(link, order),
-            };
+            let is_wish = matches!(
+                order,
+                DiskOrder::StandInLine | DiskOrder::Contend | DiskOrder::Withdraw
+            );
+            if is_wish {
+                self.wish = Some(order);
+            }
+            if !(is_wish && self.abstains) {
+                self.order_disk(node, now, order);
+            }
+            return;
         }
         if let node::Output::Everywhere { ticket, .. } = output {
             match &mut self.disks {
@@ -139,6 +153,33 @@ impl Custody {
             }
         }
         link.push(Output::Node(output));
+    }
+
+    fn order_disk(&mut self, node: &mut Node, now: Now, order: DiskOrder) {
+        let link = &mut Link::new(node, now, &mut self.orders);
+        match &mut self.disks {
+            Disks::Single(single) => single.order_disk(link, order),
+            Disks::Several(several) => several.order_disk(link, order),
+        }
+    }
+
+    /// While the disks are given up for a recovery, this node takes none of them, even if a majority comes back. Returns false, and
+    /// changes nothing, when it is asked to abstain while the cluster has an owner.
+    pub fn abstain(&mut self, node: &mut Node, now: Now, abstains: bool) -> bool {
+        if abstains && Self::knows_an_owner(node, now) {
+            return false;
+        }
+        if std::mem::replace(&mut self.abstains, abstains) != abstains {
+            let order = self.wish.filter(|_| !abstains);
+            self.order_disk(node, now, order.unwrap_or(DiskOrder::Withdraw));
+        }
+        true
+    }
+
+    /// Is this node the owner, or does it have a lease of one?
+    #[must_use]
+    pub fn knows_an_owner(node: &Node, now: Now) -> bool {
+        matches!(node.role(now.at), Role::Owner { .. } | Role::Member { .. })
     }
 
     /// A cluster has a set of disks from the first wish for one on. It has a single disk again after a recovery.

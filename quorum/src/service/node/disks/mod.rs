@@ -8,10 +8,12 @@
 //! | `reports` | what the journal gets |
 //! | `set` | what `status`, `plan` and `cluster check` say of a set of disks |
 //! | `alone` | does without the disk, by an operator's word |
+//! | `giving_up` | has every node agree before a lost majority is given up |
 //! | `sight` | asks all members whether they see a disk |
 
 mod alone;
 mod finder;
+mod giving_up;
 mod reports;
 mod set;
 mod sight;
@@ -29,6 +31,7 @@ use crate::arbiter::Ownership;
 use crate::host::now;
 use crate::service::disk;
 use alone::Silence;
+use giving_up::GivingUp;
 use quorum_core::node;
 use quorum_core::tenancy::custody::{ArbiterOrder, Custody, LogNews, News, Output, Slot, Start};
 use quorum_core::views::DiskPlace;
@@ -52,6 +55,7 @@ pub(super) struct Disks {
     seat_written: Arc<Mutex<u64>>,
     reports: Reports,
     silence: Silence,
+    pub(super) giving_up: GivingUp,
 }
 
 impl Disks {
@@ -73,6 +77,7 @@ impl Disks {
             seat_written: Arc::default(),
             reports: Reports::default(),
             silence: Silence::default(),
+            giving_up: GivingUp::default(),
         };
         let first = if seat.without_disk {
             disks.seat_at(&alone::instead(&own.state_dir), None)
@@ -107,7 +112,8 @@ impl Disks {
     /// What people should know of the quorum disk.
     pub(super) fn troubles(&self) -> Vec<String> {
         let alone = self.silence.told();
-        alone.into_iter().chain(self.reports.unseen()).collect()
+        let troubles = [alone, self.reports.unseen(), self.giving_up.trouble()];
+        troubles.into_iter().flatten().collect()
     }
 }
 

@@ -124,13 +124,13 @@ impl Several {
             moments.min()
         };
         // A disk that this node has held all along knows nothing of the leases that the node itself has granted.
-        let own = Some(self.last_proof).filter(|_| link.stands(Guard::OwnLeasesCount));
+        let earlier = earlier.unwrap_or(link.at()).max(self.last_proof);
         let is_marked = |wwid: &str| {
             let hold = self.disk(wwid).and_then(Disk::hold);
             hold.is_some_and(|hold| hold.after_mark)
         };
         let news = DiskNews::Held {
-            earlier_until: earlier.max(own).unwrap_or(link.at()),
+            earlier_until: earlier,
             after_mark: decides(link, &voters, is_marked),
             proof,
         };
