@@ -10,6 +10,7 @@
 mod whole;
 
 use quorum_core::node::Guards;
+use quorum_core::tenancy::custody as disks;
 use quorum_core::{membership, placement, update};
 use quorum_sim::cluster;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -335,6 +336,14 @@ const UPDATE: &[(update::Guard, Witness)] = &[
 
 const PLACEMENT: &[(placement::Guard, Witness)] = &[
     (
+        placement::Guard::HoldEnds,
+        Planner("a_held_cluster_touches_nothing_until_its_time_is_over"),
+    ),
+    (
+        placement::Guard::WhatIsMissingIsNoFailure,
+        Planner("a_group_that_fails_where_a_link_is_missing_has_not_failed"),
+    ),
+    (
         placement::Guard::EndIsOver,
         Script("a_node_that_is_cut_off_has_stopped_when_its_group_starts_elsewhere"),
     ),
@@ -476,6 +485,65 @@ const PLACEMENT: &[(placement::Guard, Witness)] = &[
     ),
 ];
 
+const DISKS: &[(disks::Guard, Witness)] = &[
+    (
+        disks::Guard::ProofOfAMajority,
+        Script("an_owner_with_one_disk_of_three_is_succeeded"),
+    ),
+    (
+        disks::Guard::LooksBeforeTaking,
+        Script("nodes_that_reach_different_pairs_of_disks_have_one_owner"),
+    ),
+    (
+        disks::Guard::GivesBack,
+        Script("a_node_with_too_few_disks_gives_them_back"),
+    ),
+    (
+        disks::Guard::OwnerTakesAll,
+        Script("nodes_that_reach_different_pairs_of_disks_have_one_owner"),
+    ),
+    (
+        disks::Guard::EpochIsAboveClaims,
+        Script("an_epoch_that_was_claimed_is_not_given_again"),
+    ),
+    (
+        disks::Guard::ClaimComesFirst,
+        Script("an_epoch_has_no_record_before_its_claim"),
+    ),
+    (
+        disks::Guard::HighestLogCounts,
+        Script("the_log_with_the_highest_epoch_counts_and_not_the_longest"),
+    ),
+    (
+        disks::Guard::CopyWaitsForTheEpoch,
+        Script("a_record_on_one_disk_is_done_only_with_the_next_epoch"),
+    ),
+    (
+        disks::Guard::DoneOnAMajority,
+        Script("the_log_with_the_highest_epoch_counts_and_not_the_longest"),
+    ),
+    (
+        disks::Guard::JoinerGetsAll,
+        Script("any_one_of_three_disks_may_fail_and_the_owner_with_it"),
+    ),
+    (
+        disks::Guard::LatestDiskCountsLeases,
+        Script("earlier_leases_count_from_the_disk_that_was_defended_last"),
+    ),
+    (
+        disks::Guard::BothSetsCount,
+        Script("while_the_set_changes_the_old_one_counts_too"),
+    ),
+    (
+        disks::Guard::EmptyLogsHaveNoVote,
+        Script("a_wiped_disk_has_no_vote_until_an_owner_has_written_to_it"),
+    ),
+    (
+        disks::Guard::LooksNeedAMajority,
+        Script("a_record_on_one_disk_is_done_only_with_the_next_epoch"),
+    ),
+];
+
 /// What comes out of the scripts that the environment names, without each of the guards, or without one: for who writes them.
 #[test]
 #[ignore = "a tool: TOLD=FILE,… [WITHOUT=GUARD] cargo test -p quorum-sim --test cluster_guards notice -- --ignored --nocapture"]
@@ -510,6 +578,16 @@ fn what_scripts_notice() {
             guard.name(),
             Guards {
                 placement,
+                ..Guards::default()
+            },
+        ));
+    }
+    for guard in disks::Guard::ALL {
+        let disks = disks::Guards::all_but(*guard);
+        all.push((
+            guard.name(),
+            Guards {
+                disks,
                 ..Guards::default()
             },
         ));
@@ -563,3 +641,4 @@ macro_rules! every_guard {
 every_guard!(every_guard_of_membership_is_missed, membership, MEMBERSHIP);
 every_guard!(every_guard_of_the_one_order_is_missed, update, UPDATE);
 every_guard!(every_guard_of_the_planner_is_missed, placement, PLACEMENT);
+every_guard!(every_guard_of_a_set_of_disks_is_missed, disks, DISKS);

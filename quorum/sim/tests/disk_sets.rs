@@ -3,12 +3,10 @@
 //! More of them: `SEED=0 SEEDS=1000 cargo test -p quorum-sim --test disk_sets keep`, and `STEP=1` for every single fault.
 
 use quorum_core::node::Guards;
-use quorum_core::tenancy::custody::{self, Guard};
 use quorum_sim::cluster::{
     Report, lives, lives_on_the_way, lives_with_sets, one_fault, run, seeds_with_sets,
 };
 use std::collections::BTreeMap;
-use std::panic::catch_unwind;
 
 fn number(name: &str) -> Option<usize> {
     std::env::var(name).ok()?.parse().ok()
@@ -57,45 +55,4 @@ fn one_fault_while_the_set_changes_harms_nothing() {
             one_fault(life, Guards::default(), tells)
         });
     }
-}
-
-/// For each rule of a set, a world that fails without it.
-const WITNESSES: &[(Guard, u64)] = &[];
-
-/// What is wrong in this world without the guard.
-fn violated(seed: u64, guard: Guard) -> Option<String> {
-    let guards = Guards {
-        disks: custody::Guards::all_but(guard),
-        ..Guards::default()
-    };
-    match catch_unwind(|| run(seed, guards, false).violations) {
-        Ok(violations) => violations.into_iter().next(),
-        Err(_) => Some("a machine has stopped".into()),
-    }
-}
-
-/// Any change of a machine changes what happens in a world, so the seeds behind the named one are tried as well.
-#[test]
-#[ignore = "a minute of searching"]
-#[expect(clippy::print_stdout, reason = "for the table")]
-fn every_rule_of_a_set_is_missed() {
-    let only = std::env::var("WITHOUT").ok();
-    let is_asked = |guard: &&Guard| only.as_ref().is_none_or(|only| only.contains(guard.name()));
-    let mut unnoticed = Vec::new();
-    for guard in Guard::ALL.iter().filter(is_asked) {
-        let witness = WITNESSES.iter().find(|(named, _)| named == guard);
-        let first = number("SEED").map(|seed| seed as u64);
-        let seeds = seeds_with_sets(first.or(witness.map(|(_, seed)| *seed)).unwrap_or(0));
-        let mut seeds = seeds.take(number("SEEDS").unwrap_or(200));
-        match seeds.find_map(|seed| Some((seed, violated(seed, *guard)?))) {
-            Some((seed, why)) => {
-                holds("with all guards", |tells| {
-                    run(seed, Guards::default(), tells)
-                });
-                println!("(Guard::{}, {seed}), // {why:.100}", guard.name());
-            }
-            None => unnoticed.push(guard.name()),
-        }
-    }
-    assert!(unnoticed.is_empty(), "no world misses {unnoticed:?}");
 }

@@ -20,8 +20,10 @@
 //! mend             every link works;   stall N D   the service of N stands still
 //! silent [N…] [at=DISK]   no disk, or not that one, answers these, or anybody;   answers   all do again
 //! set DISK… [spare=DISK]…   somebody wants these quorum disks;   wipe DISK   it loses its reservations, and has an empty log
+//! gathers N        waits until N has the disks, and has not begun its epoch;   abstains N   N gives them up, for a recovery
 //! reset   power-loss   lose K           what becomes of the disk; it loses the last K writes, and its owner dies
 //! breaks G N WHY   hangs G N   mends G N      G fails there; leaves something behind when it stops there; does neither any more
+//! unable G N WHY   able G N      N lacks something that G needs, or does so no more
 //! unplug N NET WHY nobody reaches N in this network
 //! show             where every group is, as people are told;   avoided   the nodes that get a group only when no other can
 //! who              what every node is, and what runs there;   disks   the quorum disk, and which one each node takes for it
@@ -59,6 +61,7 @@ use quorum_core::node::{Answer, Guards, Interface, Node};
 use quorum_core::placement::{Seen, avoided};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::Copy;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A cluster, as a script tells it.
@@ -68,6 +71,8 @@ pub struct Script {
     /// What the cluster has written, and nobody has been shown.
     orders: Vec<String>,
     memory: aim::Memory,
+    /// The groups that each node cannot run, with the reason.
+    lacks: BTreeMap<u8, BTreeMap<String, String>>,
 }
 
 /// Whoever waits for an answer, or for an owner, gives up after this.
@@ -88,6 +93,7 @@ impl Script {
             world: None,
             orders: Vec::new(),
             memory: aim::Memory::default(),
+            lacks: BTreeMap::new(),
         }
     }
 
@@ -199,6 +205,23 @@ impl Script {
                 let is_news = asked == "unchanged" || asked.starts_with("refused");
                 return Ok(if is_news { asked } else { String::new() });
             }
+            "gathers" => {
+                let (node, end) = (place(0)?, world.now + PATIENCE);
+                while world.hosts[&node].standing != Standing::Gathering && !world.is_broken() {
+                    if world.now >= end {
+                        return Err("it does not get the disks".into());
+                    }
+                    world.run(Duration::from_millis(1));
+                }
+            }
+            "abstains" => {
+                let mut does = false;
+                world.with_custody(place(0)?, |custody, node, now| {
+                    does = custody.abstain(node, now, true);
+                    custody.settle(node, now);
+                });
+                return Ok(if does { "" } else { "refused" }.into());
+            }
             "wipe" => {
                 let disk = world.disk_named(words.at(0)?);
                 world.wipe(disk.ok_or("there is no such disk")?);
@@ -213,6 +236,16 @@ impl Script {
                 let why = words.at(2)?.to_owned();
                 world.host(place(1)?).monitors.broken.insert(group()?, why);
                 world.fail_group(place(1)?, &group()?);
+            }
+            "unable" | "able" => {
+                let (node, why) = (place(1)?, words.at(2).ok().map(str::to_owned));
+                let lacks = self.lacks.entry(node).or_default();
+                match why {
+                    Some(why) => lacks.insert(group()?, why),
+                    None => lacks.remove(&group()?),
+                };
+                let lacks = lacks.clone();
+                self.world()?.with(node, |node, now| node.unfit(now, lacks));
             }
             "hangs" => {
                 world.host(place(1)?).monitors.hanging.insert(group()?);
