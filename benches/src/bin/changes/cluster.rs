@@ -15,21 +15,23 @@ const NODES: [&str; 3] = ["a", "b", "c"];
 pub(crate) struct Cluster {
     program: PathBuf,
     folder: PathBuf,
-    target: Option<Child>,
+    targets: Vec<Child>,
 }
 
 impl Cluster {
-    pub(crate) fn start(program: &Path, dir: &Path) -> io::Result<Self> {
-        let folder = dir.join(format!("qctl-changes-{}", std::process::id()));
+    pub(crate) fn start(program: &Path, dir: &Path, disks: u8) -> io::Result<Self> {
+        let folder = dir.join(format!("qctl-changes-{disks}-{}", std::process::id()));
         fs::create_dir(&folder)?;
         let mut cluster = Self {
             program: program.to_owned(),
             folder,
-            target: None,
+            targets: Vec::new(),
         };
-        let disk = cluster.serve_disk()?;
+        let names = (0..disks).map(|number| cluster.serve_disk(number));
+        let names = names.collect::<io::Result<Vec<_>>>()?;
         let [first, others @ ..] = NODES;
-        let create = ["cluster", "create", "bench", "--yes", "--disk", &disk];
+        let mut create = vec!["cluster", "create", "bench", "--yes"];
+        create.extend(names.iter().flat_map(|disk| ["--disk", disk]));
         cluster.run(first, &create, "")?;
         for node in others {
             let token = cluster.run(first, &["cluster", "invite"], "")?;
@@ -46,16 +48,19 @@ impl Cluster {
     }
 
     /// Serves the disk, and tells how it is called.
-    fn serve_disk(&mut self) -> io::Result<String> {
+    fn serve_disk(&mut self, number: u8) -> io::Result<String> {
         let told = self.folder.join("listening");
         let target = Command::new(&self.program)
             .args(["--json", "target", "serve", "--size=64MiB"])
             .arg("--listen=127.0.0.1:0")
-            .arg(format!("--file={}", self.folder.join("disk").display()))
+            .arg(format!(
+                "--file={}",
+                self.folder.join(format!("disk{number}")).display()
+            ))
             .stdin(Stdio::null())
             .stdout(File::create(&told)?)
             .spawn()?;
-        self.target = Some(target);
+        self.targets.push(target);
         let until = Instant::now() + Duration::from_secs(10);
         while Instant::now() < until {
             let text = fs::read_to_string(&told)?;
@@ -75,6 +80,7 @@ impl Cluster {
         if input.is_empty() == (args[1] == "create") {
             let [.., high, low] = std::process::id().to_be_bytes();
             let number = 1 + NODES.iter().take_while(|one| **one != node).count();
+            let number = number + 10 * self.targets.len();
             let address = format!("127.{high}.{low}.{number}:47000");
             command.args(["--name", node, "--address", &address]);
         }
@@ -129,7 +135,7 @@ impl Drop for Cluster {
         let processes = self.processes().into_iter().map(|(number, _)| number);
         // What cannot be ended or removed is left over, and seen in the folder.
         drop(Command::new("kill").arg("-KILL").args(processes).status());
-        if let Some(mut target) = self.target.take() {
+        for mut target in self.targets.drain(..) {
             drop(target.wait());
         }
         drop(fs::remove_dir_all(&self.folder));

@@ -5,6 +5,8 @@
 //! next one. Where etcd is installed, three of its servers do the same in the same rounds: those answer when a majority has
 //! the change.
 //!
+//! `--disks` sets a cluster with three quorum disks beside the one with one, in place of etcd.
+//!
 //! `--dir DIR` names the file system that both use; without it that is memory. `--parts` measures 16 clients alone, and prints
 //! what a change takes of the processors, thread by thread. On a busy machine run what was built under
 //! `chrt -f 1`, or every figure is a tick of the scheduler.
@@ -38,6 +40,7 @@ struct Arguments {
     dir: PathBuf,
     rounds: usize,
     parts: bool,
+    disks: bool,
 }
 
 fn arguments() -> Option<Arguments> {
@@ -46,11 +49,13 @@ fn arguments() -> Option<Arguments> {
         dir: "/dev/shm".into(),
         rounds: ROUNDS,
         parts: false,
+        disks: false,
     };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         match word.as_str() {
             "--dir" => found.dir = words.next()?.into(),
+            "--disks" => found.disks = true,
             "--parts" => found.parts = true,
             "--rounds" => found.rounds = words.next()?.parse().ok().filter(|rounds| *rounds > 0)?,
             _ if found.program.as_os_str().is_empty() => found.program = word.into(),
@@ -63,7 +68,7 @@ fn arguments() -> Option<Arguments> {
 
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
-        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts]\nQCTL is a release build: cargo build --release -p qctl";
+        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts | --disks]\nQCTL is a release build: cargo build --release -p qctl";
         return fail(usage);
     };
     match measure(&arguments) {
@@ -79,7 +84,10 @@ fn fail(why: &str) -> ExitCode {
 }
 
 fn measure(arguments: &Arguments) -> io::Result<()> {
-    let cluster = Cluster::start(&arguments.program, &arguments.dir)?;
+    let cluster = Cluster::start(&arguments.program, &arguments.dir, 1)?;
+    if arguments.disks {
+        return measure_disks(&cluster, arguments);
+    }
     if arguments.parts {
         return measure_parts(&cluster, arguments.rounds);
     }
@@ -104,6 +112,22 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
         if etcd.is_some() {
             writeln!(page, "  etcd   {theirs}")?;
         }
+    }
+    Ok(())
+}
+
+/// One quorum disk and three, in turns.
+fn measure_disks(one: &Cluster, arguments: &Arguments) -> io::Result<()> {
+    let three = Cluster::start(&arguments.program, &arguments.dir, 3)?;
+    for load in LOADS {
+        let (mut single, mut set) = (Series::default(), Series::default());
+        for _ in 0..arguments.rounds {
+            single.add(load.run(|| one.client())?);
+            set.add(load.run(|| three.client())?);
+        }
+        let ratio = set.rate() / single.rate();
+        let lines = format!("  1 disk    {single}\n  3 disks   {set}\n  ratio     {ratio:.2}");
+        writeln!(stdout(), "{load}\n{lines}")?;
     }
     Ok(())
 }

@@ -141,6 +141,13 @@ pub(crate) struct Series {
 }
 
 impl Series {
+    /// The median of the changes a second.
+    pub(crate) fn rate(&self) -> f64 {
+        let mut rates = self.rates.clone();
+        rates.sort_by(f64::total_cmp);
+        rates.get(rates.len() / 2).copied().unwrap_or_default()
+    }
+
     pub(crate) fn add(&mut self, round: Round) {
         let Round {
             latencies, took, ..
@@ -168,16 +175,14 @@ impl fmt::Display for Series {
                 .map_or(0.0, Duration::as_secs_f64)
                 * 1e3
         };
-        let mut rates = self.rates.clone();
-        rates.sort_by(f64::total_cmp);
         write!(
             f,
             "{:>8.0} a second   p50 {:.3} ms   p99 {:.3} ms   worst {:.1} ms   ({} rounds)",
-            rates.get(rates.len() / 2).copied().unwrap_or_default(),
+            self.rate(),
             ms(&self.medians),
             ms(&self.nineties),
             self.worst.as_secs_f64() * 1e3,
-            rates.len()
+            self.rates.len()
         )
     }
 }

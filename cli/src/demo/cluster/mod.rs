@@ -1,4 +1,4 @@
-//! `qctl demo cluster`: three machines, one shared disk, and a service that moves.
+//! `qctl demo cluster`: three machines, one shared disk and then three, and a service that moves.
 //!
 //! The disk is emulated; the machines are real processes on the loopback, each with folders of its own. What is printed are
 //! the very commands that an operator types, with what they say. The service itself is the witness: it writes its life every
@@ -48,14 +48,23 @@ impl Args {
         }
         let folder = Folder::new("demo-cluster")?;
         let target = Served::start(folder.path())?;
+        let serve = |name: &str| {
+            let place = folder.path().join(name);
+            // Serving the disk reports a folder that is missing.
+            let _made = std::fs::create_dir(&place);
+            Served::start(&place)
+        };
+        let more = [serve("second")?, serve("third")?];
         let mut play = Play {
             context,
             url: target.url().to_owned(),
             file: folder.path().join("witness"),
             machines: ["a", "b", "c"].map(|name| Machine::new(folder.path(), name)),
+            more: more.each_ref().map(|disk| disk.url().to_owned()),
             checks: Vec::new(),
         };
         let played = play.play(&target);
+        target.pause(false);
         for machine in &play.machines {
             machine.power_off();
         }
@@ -75,6 +84,8 @@ struct Check {
 struct Play<'a> {
     context: &'a mut Context,
     url: String,
+    /// The disks that are added later.
+    more: [String; 2],
     file: PathBuf,
     machines: [Machine; 3],
     checks: Vec<Check>,
@@ -139,6 +150,28 @@ impl Play<'_> {
         );
         self.wait_for("an owner", |play| play.quietly(&c, &["status"]).is_ok())?;
 
+        self.say("Two more quorum disks, while web runs. Then the first one is lost for good.")?;
+        let [second, third] = self.more.clone();
+        self.type_on(&a, &["cluster", "disk", "add", &second, &third], None)?;
+        let before = Instant::now();
+        target.pause(true);
+        self.type_on(&c, &["config", "set", "apps/demo=on"], None)?;
+        let took = before.elapsed();
+        self.wait_for("the lost disk to be reported", |play| {
+            let list = play.quietly(&c, &["cluster", "disk", "list"]);
+            list.is_ok_and(|list| list.contains("does not respond"))
+        })?;
+        self.type_on(&c, &["cluster", "disk", "list"], None)?;
+        let lost = self.lives().since(before.elapsed());
+        self.check(
+            "the loss of one disk of three stops nothing",
+            lost.changes() == 0 && lost.longest_gap() < Duration::from_secs(1),
+            &format!(
+                "longest pause {:.0?}, a change after {took:.0?}",
+                lost.longest_gap()
+            ),
+        );
+
         self.say(
             "The cluster's own process on b stands still: web moves, and b stops it without that process.",
         )?;
@@ -146,7 +179,8 @@ impl Play<'_> {
         let second = self.runs_elsewhere("b", "a node that stands still loses its groups")?;
         b.pause_service(false);
         self.wait_for("b to be a member again", |play| {
-            play.quietly(&b, &["status"]).is_ok()
+            let nodes = play.quietly(&b, &["node", "list"]);
+            nodes.is_ok_and(|nodes| nodes.contains("owner") && !nodes.contains("offline"))
         })?;
 
         self.say(&format!(
@@ -204,11 +238,18 @@ impl Play<'_> {
     /// Runs a command as an operator of that machine, and prints both.
     fn type_on(&mut self, machine: &Machine, words: &[&str], input: Option<&str>) -> Act<String> {
         let (code, text) = machine.run(words, input)?;
-        let shown = words.join(" ").replace(&self.url, "DISK");
+        let [second, third] = &self.more;
+        let names = [(&self.url, "DISK1"), (second, "DISK2"), (third, "DISK3")];
+        let short = |text: String| {
+            names
+                .iter()
+                .fold(text, |text, (url, name)| text.replace(*url, name))
+        };
+        let shown = short(words.join(" "));
         self.tell(&Line::Typed {
             machine: machine.name,
             command: format!("qctl {shown}"),
-            output: text.clone(),
+            output: short(text.clone()),
             code,
         })?;
         // A cluster that lacks a machine says so with 36.
@@ -334,7 +375,7 @@ impl Report for Line {
                     } else {
                         (BAD, "FAILED")
                     };
-                    writeln!(page, "  {style}{word:<6}{style:#} {name:<42} {detail}")?;
+                    writeln!(page, "  {style}{word:<6}{style:#} {name:<44} {detail}")?;
                 }
                 let failed = checks.iter().filter(|check| !check.passed).count();
                 writeln!(page, "  {} passed, {failed} failed", checks.len() - failed)
