@@ -106,25 +106,25 @@ enum Command {
     Log(log::Args),
     /// Take a disk, keep it, and run a command while it is ours
     Arbitrate(Box<arbitrate::Args>),
-    /// Begin a cluster on a shared disk, and let more machines join
+    /// Create a cluster on a shared disk, add machines, start and stop it
     Cluster(cluster::Args),
-    /// The whole cluster on one page; ends with 36 when something is wrong
+    /// Show the whole cluster on one page; exits with 36 if something is wrong
     Status(cluster::status::Args),
-    /// What the cluster keeps running
+    /// Manage groups: the services that the cluster keeps running
     Group(cluster::group::Args),
-    /// What groups are made of
+    /// Manage resources: the addresses, file systems and programs of a group
     Resource(Box<cluster::resource::Args>),
-    /// The machines of the cluster
+    /// Manage the machines of the cluster
     Node(cluster::node::Args),
-    /// Where nodes hear each other, and where clients find groups
+    /// Manage the networks that nodes and clients use
     Network(cluster::network::Args),
     /// The cluster's configuration as a file, and its database key by key
     Config(cluster::config::Args),
-    /// What has happened in the cluster
+    /// List what has happened in the cluster
     Events(cluster::events::Args),
-    /// Why something is as it is: the chain of causes
+    /// Explain the state of a group, a node, a resource or the disk
     Why(cluster::why::Args),
-    /// What would happen
+    /// Predict what a failure would do
     Plan(cluster::plan::Args),
     /// Show the cluster in a browser, and start, stop and move groups there
     Console(cluster::console::Args),
@@ -132,7 +132,7 @@ enum Command {
     Access(cluster::access::Args),
     /// For scripts that run as a group: the right to run, notice of a move
     App(cluster::app::Args),
-    /// Be a node of the cluster: what systemd runs
+    /// Run this node's cluster service; normally started by systemd
     Serve(cluster::Serve),
     /// Agents for Pacemaker: fence nodes off a shared disk, keep a quorum disk
     Pacemaker(pacemaker::Args),

@@ -19,9 +19,9 @@ const MOVES_MAX: &str = "60";
 #[command(after_help = "\
 Examples:
   qctl cluster address 10.0.0.9/24
-      ssh 10.0.0.9 qctl status works while one machine lives
+      ssh 10.0.0.9 qctl status works as long as one node is up
   qctl group delete cluster --yes
-      takes it away again")]
+      removes the address")]
 pub(super) struct Args {
     /// The address and the length of its network's prefix, such as 10.0.0.9/24
     address: String,

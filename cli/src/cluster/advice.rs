@@ -53,7 +53,7 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
     }
     let own = status.nodes.iter().find(|node| node.name == status.seen_by);
     if status.owner.is_none() && own.is_some_and(|own| own.leaving) {
-        return vec!["qctl cluster start   (this machine takes part again)".to_owned()];
+        return vec!["qctl cluster start   (rejoins the cluster)".to_owned()];
     }
     let disk = crate::words::quoted(&status.disk.name);
     let is_alone = |problem: &String| problem.contains(WITHOUT_DISK);
@@ -65,7 +65,7 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
     if status.problems.iter().any(|one| one.starts_with(CUT_OFF)) {
         let own = &status.seen_by;
         return vec![format!(
-            "mend a link of {own}: qctl network list   (how the others are: qctl status, on one of them)"
+            "repair a network link of {own}: qctl network list   (for the other nodes, run qctl status on one of them)"
         )];
     }
     if status.owner.is_none() {
@@ -93,13 +93,13 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
         .map(|group| &group.name)
     {
         steps.push(format!(
-            "qctl group unhold {name}   (the cluster looks after it again)"
+            "qctl group unhold {name}   (the cluster manages it again)"
         ));
     }
     let failed = status.groups.iter().filter(|group| group.state == "failed");
     for name in failed.map(|group| &group.name).take(GROUPS_MAX) {
         steps.push(format!(
-            "qctl why {name}   (how it came). When that is mended: qctl group start {name}"
+            "qctl why {name}   (shows the cause). After fixing it: qctl group start {name}"
         ));
     }
     let running = status.groups.iter().filter(|group| group.state == "online");
@@ -108,7 +108,7 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
         .filter_map(|one| Some((&one.name, fault(one)?)));
     for (name, resource) in in_part.take(GROUPS_MAX) {
         steps.push(format!(
-            "qctl why {name}   (how it came). When that is mended: qctl resource clear {name}.{resource}"
+            "qctl why {name}   (shows the cause). After fixing it: qctl resource clear {name}.{resource}"
         ));
     }
     // Nodes that are off are named already.
@@ -123,11 +123,11 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
         .take(GROUPS_MAX)
     {
         steps.push(format!(
-            "qctl why {name}   (what keeps each other node from it)"
+            "qctl why {name}   (shows why no other node can run it)"
         ));
     }
     if steps.is_empty() {
-        steps.push("qctl why   (how it came)".to_owned());
+        steps.push("qctl why   (shows the cause)".to_owned());
     }
     steps
 }
@@ -187,11 +187,14 @@ mod tests {
 
     #[test]
     fn a_machine_without_a_link_blames_nobody_else() {
-        let problem = "no network leads to this machine, so it hears none of the others: look at its cables and its switch";
+        let problem = "no network leads to this machine, so it cannot reach the other nodes: look at its cables and its switch";
         let nodes = [node("a", "online", false), node("b", "unknown", false)];
         let steps = next_steps(&status(None, &[problem], &nodes, &[]));
         assert_eq!(steps.len(), 1);
-        assert!(steps[0].starts_with("mend a link of a"), "{steps:?}");
+        assert!(
+            steps[0].starts_with("repair a network link of a"),
+            "{steps:?}"
+        );
     }
 
     #[test]
@@ -223,9 +226,6 @@ mod tests {
         assert!(steps[0].starts_with("qctl why db "), "{steps:?}");
         let left = status(None, &["?"], &[node("a", "online", true)], &groups);
         let steps = next_steps(&left);
-        assert_eq!(
-            steps,
-            ["qctl cluster start   (this machine takes part again)"]
-        );
+        assert_eq!(steps, ["qctl cluster start   (rejoins the cluster)"]);
     }
 }

@@ -23,13 +23,13 @@ const LOOK: Duration = Duration::from_millis(500);
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "This change")]
 pub(super) struct Change {
-    /// Wait for it so long at most; 0 returns as soon as it is in the log
+    /// How long to wait for the result; 0 returns as soon as the change is in the log
     #[arg(long, value_name = "DURATION", value_parser = wait)]
     wait: Option<Duration>,
     /// Only if the database is still at this position, as `qctl status --json` prints it
     #[arg(long = "if", value_name = "POSITION")]
     pub(super) only_at: Option<String>,
-    /// Why, for the log
+    /// A reason to record in the log
     #[arg(long, value_name = "TEXT")]
     pub(super) reason: Option<String>,
     /// Print what it would change, and which groups would stop and start; change nothing

@@ -16,9 +16,9 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
 /// `qctl cluster check`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Every node looks at the quorum disk, its timers, its clock, its networks, and
-the programs that groups need. Nothing is changed, and nothing stops. Ends with
-0 when all is well, and with 36 when something needs attention.")]
+Every node checks the quorum disk, its timers, its clock, its networks, and the
+programs that groups need. The check changes nothing and stops nothing. Exits
+with 0 if all is well, and with 36 if something needs attention.")]
 pub(super) struct Args {
     #[command(flatten)]
     host: Host,

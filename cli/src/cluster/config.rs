@@ -30,15 +30,15 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// The value of a key
+    /// Print the value of a key
     Get(Key),
     /// Set keys, all of them or none
     Set(Set),
-    /// Delete a key; an alert, and a key of an application, with everything below it
+    /// Delete a key; for an alert or an application's key, also everything below it
     Delete(Delete),
-    /// The keys below this one, with their values
+    /// List the keys below a key, with their values
     List(Below),
-    /// What stands at a key and below it, and then each change
+    /// Print the values at and below a key, and then each change
     Watch(watch::Args),
     /// Print the whole configuration as a file, without state and secrets
     Export(apply::Export),
@@ -56,7 +56,7 @@ struct Key {
 
 #[derive(clap::Args, Debug)]
 struct Below {
-    /// The key; all without it
+    /// The key (default: all keys)
     key: Option<String>,
     #[command(flatten)]
     host: Host,

@@ -38,7 +38,7 @@ pub(super) struct Args {
     disks: Vec<String>,
     #[command(flatten)]
     listen: ListenArgs,
-    /// The set of times: default, fast or classic
+    /// The timing profile: default, fast or classic
     #[arg(long, value_name = "NAME", default_value = "default")]
     profile: ProfileArg,
     /// The protocol of arbitration: pr, or scsi2 for a disk without persistent reservations

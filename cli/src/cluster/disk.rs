@@ -238,7 +238,7 @@ pub(super) fn empty_log(
 
 pub(super) fn own_seat(host: &Host) -> Result<Seat, Failure> {
     let unreadable =
-        |why: String| Failure::new(Exit::CannotOpen, why, "sudo, and the same command");
+        |why: String| Failure::new(Exit::CannotOpen, why, "repeat the command with sudo");
     let seat = Seat::read(&host.places().state).map_err(|why| unreadable(why.to_string()))?;
     seat.ok_or_else(|| unreadable("this machine belongs to no cluster".into()))
 }

@@ -69,7 +69,7 @@ pub(super) struct Terms {
     /// Wait so long at most until the change is made
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::positive_duration)]
     pub(super) wait: Duration,
-    /// Why, for the log
+    /// A reason to record in the log
     #[arg(long, value_name = "TEXT")]
     pub(super) reason: Option<String>,
     #[command(flatten)]

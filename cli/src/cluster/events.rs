@@ -12,13 +12,13 @@ use std::io::{self, Write};
 /// `qctl events`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Events are numbered without a gap: whoever was cut off goes on with --after and
-the last number that it has.")]
+Events are numbered without gaps. To resume after an interruption, pass the last
+number that you received to --after.")]
 pub(crate) struct Args {
-    /// Go on as things happen
+    /// Keep printing events as they happen
     #[arg(long, short)]
     follow: bool,
-    /// Only what comes behind this number
+    /// Only events after this number
     #[arg(
         long,
         value_name = "NUMBER",
@@ -26,10 +26,10 @@ pub(crate) struct Args {
         hide_default_value = true
     )]
     after: u64,
-    /// Only what is not older: so long ago (10m, 2h, 1d), or a time in UTC as events have it (2026-01-31T13:05)
+    /// Only events since then: a duration (10m, 2h, 1d), or a time in UTC (2026-01-31T13:05)
     #[arg(long, value_name = "TIME", value_parser = since)]
     since: Option<String>,
-    /// Only what is about this node, group or resource
+    /// Only events about this node, group or resource
     #[arg(long, value_name = "NAME")]
     of: Option<String>,
     #[command(flatten)]

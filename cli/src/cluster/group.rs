@@ -25,9 +25,9 @@ Examples:
       --format ext4 --service nginx
   qctl group create db --prefer a,b --failback 22:00-05:00 -- /usr/local/bin/db
   qctl group move web b
-      once: no rule is left behind
+      moves it once; no placement rule remains
   qctl group stop web
-      remembered over failovers and power cuts")]
+      it stays stopped across failovers and power cuts")]
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -35,29 +35,29 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// Make a group, and start it
+    /// Create a group and start it
     Create(Box<Create>),
-    /// All groups
+    /// List all groups
     List(Host),
-    /// One group, with its resources and settings
+    /// Show one group with its resources and settings
     Show(One),
-    /// Run it, and forget its failures
+    /// Start a group and clear its failures
     Start(Named),
-    /// Stop it until it is started again
+    /// Stop a group until it is started again
     Stop(Named),
-    /// Stop it and start it where it is
+    /// Stop a group and start it on the same node
     Restart(Named),
-    /// Move it to another node, once
+    /// Move a group to another node, once
     Move(Move),
-    /// Change its settings
+    /// Change a group's settings
     Set(Set),
-    /// Hands off: nothing is checked, restarted or moved
+    /// Stop managing a group: it is not checked, restarted or moved
     Hold(Named),
-    /// Look after it again
+    /// Manage a held group again
     Unhold(Named),
-    /// Stop it, and forget it
+    /// Stop a group and delete it
     Delete(Delete),
-    /// Say that a silent node runs no part of it any more
+    /// Confirm that an unreachable node no longer runs any part of a group
     Release(Release),
 }
 
@@ -71,13 +71,13 @@ struct Create {
     /// The only nodes that may run it
     #[arg(long, value_name = "NODES")]
     only: Option<String>,
-    /// When it goes back to the node that it prefers: never, always, or hours such as 22:00-05:00
+    /// When it returns to its preferred node: never, always, or hours such as 22:00-05:00
     #[arg(long, value_name = "WHEN")]
     failback: Option<String>,
     /// Groups that start before it
     #[arg(long, value_name = "GROUPS")]
     after: Option<String>,
-    /// Groups that never run beside it
+    /// Groups that it avoids sharing a node with
     #[arg(long, value_name = "GROUPS")]
     apart_from: Option<String>,
     #[command(flatten)]
@@ -106,7 +106,7 @@ struct Named {
 struct Move {
     /// The group
     group: String,
-    /// Where to; the best other node without it
+    /// The target node (default: the best other node)
     node: Option<String>,
     #[command(flatten)]
     change: Change,
@@ -116,7 +116,7 @@ struct Move {
 struct Set {
     /// The group
     group: String,
-    /// Settings, such as prefer=a,b; an empty one has its default again
+    /// Settings, such as prefer=a,b; an empty value restores the default
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = super::config::pair)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
@@ -141,7 +141,7 @@ struct Release {
     /// The node that runs no part of it
     #[arg(long)]
     node: String,
-    /// I have seen to it
+    /// Confirm that you have made sure of it
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

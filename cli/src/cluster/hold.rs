@@ -9,14 +9,14 @@ use std::time::Duration;
 /// `qctl cluster hold`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Until then no group is checked, restarted or moved, whatever fails: a switch or
-an array can be serviced. Groups that run go on. A node still loses its right to
-run them when it hears nobody; they stand still then, and go on afterwards.
+During the hold no group is checked, restarted or moved, whatever fails, so a
+switch or an array can be serviced. Running groups continue. A node that is cut
+off still loses its lease: its groups are frozen until it is back.
 
-The hold ends by itself. `qctl status` shows it, and this ends it earlier:
+The hold expires automatically. `qctl status` shows it, and this ends it early:
   qctl cluster unhold")]
 pub(super) struct Args {
-    /// How long, at most 7 days; the same command again sets another time
+    /// How long, at most 7 days; repeat the command to change it
     #[arg(long = "for", value_name = "DURATION", value_parser = crate::args::duration)]
     span: Duration,
     #[command(flatten)]

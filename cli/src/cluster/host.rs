@@ -101,8 +101,8 @@ pub(super) const NO_CLUSTER: &str = "this machine belongs to no cluster";
 
 /// And how it becomes one.
 pub(super) const NEXT_WITHOUT_CLUSTER: &str = "\
-a new cluster: qctl cluster create NAME --disk DISK
-one that there is: on a machine of it, qctl cluster invite; here, qctl cluster join";
+to create one: qctl cluster create NAME --disk DISK
+to join one: run qctl cluster invite on one of its nodes, and qctl cluster join here";
 
 /// Why the service did not do it, as this program ends.
 fn failure(error: AdminError) -> Failure {
@@ -125,7 +125,7 @@ fn failure(error: AdminError) -> Failure {
         error @ AdminError::NotPermitted(_) => Failure::new(
             Exit::CannotOpen,
             error.to_string(),
-            "sudo, and the same command",
+            "repeat the command with sudo",
         ),
         error @ AdminError::Broken(_) => {
             Failure::new(Exit::Unknown, error.to_string(), "qctl status").outcome(Outcome::Unknown)

@@ -27,14 +27,14 @@ const JOIN_MAX: Duration = Duration::from_secs(60);
 /// `qctl cluster invite`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-The token stands alone on standard output, for a pipe:
+Only the token is printed on standard output, so it can be piped:
   qctl cluster invite | ssh b qctl cluster join
-Whoever has it can join until then, once. It is in no log.")]
+Anyone who has the token can join, once, until it expires. It is never logged.")]
 pub(super) struct InviteArgs {
-    /// For so long
+    /// How long the token is valid
     #[arg(long = "for", value_name = "DURATION", default_value = "15m", value_parser = crate::args::positive_duration)]
     open_for: Duration,
-    /// For a machine that takes the place of this node, which is gone for good
+    /// The new machine replaces this node, which is permanently gone
     #[arg(long, value_name = "NODE")]
     replaces: Option<String>,
     #[command(flatten)]
@@ -80,7 +80,7 @@ Examples:
 pub(super) struct Join {
     #[command(flatten)]
     listen: ListenArgs,
-    /// The quorum disk, where this host names it otherwise than the others; of several, each as WWN=DISK
+    /// The quorum disk, if this host has a different name for it; with several disks, each as WWN=DISK
     #[arg(long = "disk", value_name = "[WWN=]DISK")]
     disks: Vec<String>,
     #[command(flatten)]

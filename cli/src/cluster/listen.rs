@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 /// How this node is called, and where it listens.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct ListenArgs {
-    /// This machine's name in the cluster; its host name without it
+    /// This machine's name in the cluster (default: its host name)
     #[arg(long = "name", value_name = "NAME", id = "node-name")]
     name: Option<String>,
     /// Where the other nodes reach this one: an address for each network, with a port if it is not 3343

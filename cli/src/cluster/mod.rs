@@ -90,27 +90,27 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// Begin a cluster on a shared disk, with this machine as its first node
+    /// Create a cluster on a shared disk, with this machine as its first node
     Create(create::Args),
-    /// Print a token with which one more machine joins
+    /// Print a token that lets one more machine join
     Invite(join::InviteArgs),
-    /// Join the cluster whose token stands on standard input
+    /// Join a cluster; reads the token from standard input
     Join(join::Join),
-    /// Give the cluster an address that always leads to a living machine
+    /// Give the cluster an address that always leads to a running node
     Address(address::Args),
     /// List, add, remove or replace quorum disks while everything runs
     Disk(disk::Args),
-    /// After a catastrophe, make a new log from one copy of the database
+    /// Create a new log from one copy of the database, after the log was lost
     Recover(recover::Args),
-    /// See whether everything is in place for the day when a node fails
+    /// Check that every node is ready for a failover
     Check(check::Args),
-    /// Let this machine take part, and run again what was wanted when the cluster was stopped
+    /// Start this node, and the groups that ran before the cluster was stopped
     Start(start::Args),
-    /// Stop all groups, in order, and wait for that; they are wanted still
+    /// Stop all groups in order, until `cluster start`
     Stop(Whole),
-    /// Touch no group while a switch or an array is serviced
+    /// Suspend checks and failovers while a switch or an array is serviced
     Hold(hold::Args),
-    /// Look after the groups again, before the time of the hold is over
+    /// End the hold early
     Unhold(Whole),
 }
 

@@ -16,11 +16,11 @@ use std::io::{self, Write};
 Examples:
   qctl network list
   qctl network set heart --for cluster
-      no group has an address there
+      groups may not have addresses there
   qctl network set lan --for clients
-      the nodes talk elsewhere
+      the nodes do not use it to talk to each other
 
-A network is found by itself where a node has an address of the cluster.")]
+A network is added automatically when a node has a cluster address in it.")]
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -28,15 +28,15 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// All networks
+    /// List all networks
     List(Host),
-    /// One network, and how each node stands there
+    /// Show one network and each node's state in it
     Show(One),
-    /// Say what it is for
+    /// Set what a network is used for
     Set(Set),
-    /// Name one more, such as one with clients alone
+    /// Add a network, such as one that only has clients
     Add(Add),
-    /// Forget one that nobody needs
+    /// Remove a network that is not in use
     Remove(Named),
 }
 
@@ -52,7 +52,7 @@ struct One {
 struct Set {
     /// The network
     network: String,
-    /// Who is there: addresses of groups, messages between nodes, both, or neither
+    /// What it carries: addresses of groups, messages between nodes, both, or neither
     #[arg(long = "for", value_name = "WHOM", value_parser = ["clients", "cluster", "both", "nothing"])]
     purpose: String,
     #[command(flatten)]

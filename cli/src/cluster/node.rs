@@ -13,11 +13,11 @@ use quorum::service::requests::{ClearNode, EvictNode, LeaveNode, PauseNode, Resu
 #[command(after_help = "\
 Examples:
   qctl node pause b
-      its groups move away; lasts until `resume`, over any number of reboots
+      its groups move away; lasts until `resume`, even across reboots
   qctl node leave
-      this machine gives its groups away and leaves
+      this machine hands over its groups and leaves the cluster
   qctl node set b address=10.0.0.7 name=web2
-      it is reached there from now on, and called so")]
+      changes its address and its name")]
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -25,21 +25,21 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// All nodes
+    /// List all nodes
     List(Host),
-    /// One node
+    /// Show one node
     Show(One),
-    /// Call it otherwise, or say where the others reach it
+    /// Rename a node, or change its addresses
     Set(Set),
-    /// Give it no groups, and move those that it has
+    /// Drain a node: move its groups away and give it no new ones
     Pause(Pause),
-    /// Give it groups again
+    /// Let a paused node run groups again
     Resume(Resume),
-    /// Move its groups away, and let it leave
+    /// Move a node's groups away and take it out of the cluster
     Leave(Leave),
-    /// Never hear it again without a new invitation
+    /// Remove a node permanently; it needs a new invitation to return
     Evict(Evict),
-    /// Forget its losses
+    /// Clear a node's failure history, so that groups no longer avoid it
     Clear(Named),
 }
 
@@ -72,9 +72,9 @@ struct Set {
 
 #[derive(clap::Args, Debug)]
 struct Pause {
-    /// The node; this one without it
+    /// The node (default: this one)
     node: Option<String>,
-    /// Leave the groups there that it has
+    /// Leave its current groups running there
     #[arg(long)]
     keep: bool,
     #[command(flatten)]
@@ -83,7 +83,7 @@ struct Pause {
 
 #[derive(clap::Args, Debug)]
 struct Resume {
-    /// The node; this one without it
+    /// The node (default: this one)
     node: Option<String>,
     /// Bring back the groups that the cluster has moved away from it, by a pause or a failover
     #[arg(long)]
@@ -94,9 +94,9 @@ struct Resume {
 
 #[derive(clap::Args, Debug)]
 struct Leave {
-    /// The node; this one without it
+    /// The node (default: this one)
     node: Option<String>,
-    /// This machine shuts down: end here what goes nowhere else, too
+    /// This machine is shutting down: also stop the groups that cannot move
     #[arg(long, conflicts_with = "node")]
     shutdown: bool,
     #[command(flatten)]

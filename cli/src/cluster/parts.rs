@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "What it runs, in this order")]
 pub(super) struct Parts {
-    /// A file system of a shared disk, and where it is mounted; `quorum:/srv/web` is room on the quorum disk
+    /// A shared disk and its mount point; `quorum:/srv/web` uses the free space of the quorum disk
     #[arg(long = "disk", value_name = "DISK:/MOUNT", value_parser = disk)]
     disks: Vec<Disk>,
-    /// Make this file system where a disk is empty
+    /// Create this file system if the disk is empty
     #[arg(long, value_name = "TYPE", requires = "disks")]
     format: Option<String>,
-    /// The disk that refuses other nodes, for a volume that is on it; none: nothing does
+    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off
     #[arg(long, value_name = "DISK", requires = "disks")]
     fence: Option<String>,
-    /// An address that clients reach it at
+    /// An IP address for its clients
     #[arg(long = "address", value_name = "IP/PREFIX")]
     addresses: Vec<String>,
-    /// A unit of systemd
+    /// A systemd unit
     #[arg(long = "service", value_name = "UNIT")]
     units: Vec<String>,
     /// An OCF agent such as heartbeat:apache, and its parameters

@@ -14,11 +14,11 @@ use std::time::Duration;
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Examples:
-  qctl plan node-fails b            who would take what, after how long, and
-                                    what has nowhere to go
-  qctl plan network-fails lan       the same when nobody is reached there
-  qctl plan network-fails lan --on b    when b alone loses its cable
-  qctl plan disk-fails              what would not run on")]
+  qctl plan node-fails b            where each group would go, how soon, and
+                                    which groups have nowhere to go
+  qctl plan network-fails lan       the same for a whole network
+  qctl plan network-fails lan --on b    if only b loses its link
+  qctl plan disk-fails              which groups would stop")]
 pub(crate) struct Args {
     #[command(subcommand)]
     what: What,
@@ -45,7 +45,7 @@ enum What {
         #[command(flatten)]
         host: Host,
     },
-    /// The quorum disk does not answer any more
+    /// The quorum disk stops responding
     #[command(name = "disk-fails")]
     Disk {
         #[command(flatten)]

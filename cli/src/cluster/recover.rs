@@ -25,26 +25,26 @@ const LISTENS_MAX: Duration = Duration::from_secs(60);
 Examples:
   systemctl stop qctl          on every machine
   qctl disk pr register DISK --key 0x1 && qctl disk pr clear DISK --yes
-      takes the keys of the last owner away, if the disk is the same
-  qctl cluster recover --yes   on the one whose copy counts
+      removes the last owner's keys, if you keep the same disk
+  qctl cluster recover --yes   on the node whose copy you recover from
   qctl cluster start           then on the others
   qctl cluster recover --disk /dev/disk/by-id/wwn-0x6001405abc99 --yes
-      the same on another disk: the others find it by themselves
+      the same on another disk; the other nodes find it automatically
   qctl cluster recover --disk /dev/mapper/new --without b --yes
       a majority of several disks is lost; b is off, and all others are asked
   qctl cluster recover --no-disk --yes
       run everything on this machine, without any disk, until it is back
 
-What no copy but this one knows is kept, and what only others know is lost.
-Files behind the log on the disk stay.")]
+Everything in this copy is kept. Changes that only other nodes have are lost.
+Files in the partition after the log are kept.")]
 pub(super) struct Args {
-    /// The disk that gets the new log; the same one without it
+    /// The disk for the new log (default: the current quorum disk)
     #[arg(long, value_name = "DISK")]
     disk: Option<String>,
-    /// The copy that counts: a file `database` of any node; this machine's own without it
+    /// The copy to recover from: the file `database` of any node (default: this node's)
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// Run the services on this machine without the quorum disk, which does not answer, until it does
+    /// Run the groups on this machine without the quorum disk, until the disk responds again
     #[arg(long, conflicts_with_all = ["disk", "from", "token", "wwid", "dry_run"])]
     no_disk: bool,
     /// This node is off, and is emptied or invited anew before it sees a disk again; for a set of disks

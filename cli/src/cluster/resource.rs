@@ -26,7 +26,7 @@ Examples:
       --needs web.address
   qctl resource set web.cache stop_s=20
   qctl resource kinds
-      what there is, and what each wants to know")]
+      lists the resource types and their parameters")]
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -34,27 +34,27 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// The resources of all groups
+    /// List the resources of all groups
     List(Host),
-    /// One resource, with its settings
+    /// Show one resource with its settings
     Show(One),
-    /// Give a group one more resource
+    /// Add a resource to a group
     Add(Add),
-    /// Change its settings, and the parameters of its type
+    /// Change a resource's settings and parameters
     Set(Set),
-    /// Stop it, and take it away from its group
+    /// Stop a resource and remove it from its group
     Remove(Named),
-    /// Run it when its group runs
+    /// Start a stopped resource; it runs when its group does
     Start(Named),
-    /// Stop it alone, until it is started again
+    /// Stop one resource until it is started again
     Stop(Named),
-    /// Forget its failures, and try it again
+    /// Clear a resource's failures and try it again
     Clear(Named),
-    /// Let local files of its program travel with it
+    /// Copy local files along with a resource when it moves
     Follow(Follow),
-    /// Leave them where they are
+    /// Stop copying those files
     Unfollow(Follow),
-    /// The types of resources, and what each wants to know
+    /// List the resource types and their parameters
     Kinds(Kinds),
 }
 
@@ -83,10 +83,10 @@ struct Add {
     resource: String,
     /// Its type: `qctl resource kinds` lists them
     kind: String,
-    /// What its type wants to know, and settings
+    /// Parameters of its type, and settings
     #[arg(value_name = "KEY=VALUE", value_parser = pair)]
     settings: Vec<(String, String)>,
-    /// A resource of the same group that is online before it
+    /// A resource of the same group that must be online first
     #[arg(long, value_name = "GROUP.RESOURCE")]
     needs: Vec<String>,
     #[command(flatten)]
@@ -98,7 +98,7 @@ struct Set {
     /// The resource, such as web.address
     #[arg(value_name = "GROUP.RESOURCE")]
     resource: String,
-    /// Settings and parameters; an empty one has its default again
+    /// Settings and parameters; an empty value restores the default
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = pair)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
@@ -110,13 +110,13 @@ struct Set {
 Examples:
   qctl resource follow db.postgres /etc/postgresql
 
-The files are looked at while the resource runs, and laid down before it starts
-on another node.")]
+The files are saved while the resource runs, and restored before it starts on
+another node.")]
 struct Follow {
     /// The resource, such as db.postgres
     #[arg(value_name = "GROUP.RESOURCE")]
     resource: String,
-    /// Files and folders, by their whole paths
+    /// Files and directories, as absolute paths
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<String>,
     #[command(flatten)]
@@ -125,7 +125,7 @@ struct Follow {
 
 #[derive(clap::Args, Debug)]
 struct Kinds {
-    /// Only this one; an agent (ocf:heartbeat:nginx) or a program (/usr/local/bin/queue) tells its own parameters
+    /// Only this one; an agent (ocf:heartbeat:nginx) or a program (/usr/local/bin/queue) lists its own parameters
     kind: Option<String>,
 }
 

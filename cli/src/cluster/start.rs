@@ -40,7 +40,7 @@ const LOG: &str = "service.log";
 pub(crate) struct Serve {
     #[command(flatten)]
     host: Host,
-    /// Answer there with metrics for Prometheus: an address and a port, or a port of this host
+    /// Serve Prometheus metrics at this address and port, or at this port on loopback
     #[arg(long, value_name = "ADDRESS", env = "QCTL_METRICS")]
     metrics: Option<metrics::Address>,
 }
@@ -107,7 +107,7 @@ impl Serve {
 Examples:
   qctl cluster start
   qctl cluster start --address 10.0.0.7
-      this machine has got another address; the others are told")]
+      this machine's address has changed; the other nodes are informed")]
 pub(super) struct Args {
     /// Where the other nodes reach this machine from now on: an address for each network
     #[arg(long = "address", value_name = "ADDRESS")]
@@ -286,7 +286,7 @@ pub(super) fn service(host: &Host) -> Result<(), Failure> {
                     "the service of this node ended at once: {}",
                     last_words(host)
                 ),
-                "mend that, then: qctl cluster start",
+                "fix that, then: qctl cluster start",
             ));
         }
         if Instant::now() >= until {

@@ -18,9 +18,9 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// `qctl status`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Ends with 0 when the cluster is healthy, and with 36 when it is not: a
-monitoring check is one line. Every node answers, without the owner, the disk or
-a network. What is wrong stands first, and what to do about it last.")]
+Exits with 0 if the cluster is healthy and with 36 if it is not, so it can serve
+as a monitoring check. Every node answers, even without the owner, the disk or a
+network. Problems come first in the output, and the next steps last.")]
 pub(crate) struct Args {
     /// Print it again every second, until ^C
     #[arg(long, short)]
@@ -102,7 +102,7 @@ impl Report for Page {
         match (&status.owner, disk.proof_age_ms) {
             (Some(owner), Some(age)) => writeln!(page, "held by {owner}, proved {age} ms ago"),
             (Some(owner), None) => writeln!(page, "held by {owner}"),
-            (None, _) => writeln!(page, "{BAD}nobody is known to hold it{BAD:#}"),
+            (None, _) => writeln!(page, "{BAD}no known owner{BAD:#}"),
         }?;
         if let Some(set) = &status.disks {
             super::disk_set::lines(set, page)?;
@@ -160,7 +160,7 @@ impl Report for Nodes {
                 let name = &node.name;
                 write!(
                     page,
-                    "  avoided, since it was lost too often: qctl node clear {name}"
+                    "  avoided because it was lost too often: qctl node clear {name}"
                 )?;
             }
             writeln!(page)?;
@@ -217,7 +217,7 @@ impl Report for Groups {
         if self.all.is_empty() {
             return writeln!(
                 page,
-                "GROUPS    none; the first one: qctl group create web -- CMD"
+                "GROUPS    none; to create one: qctl group create web -- CMD"
             );
         }
         for (line, group) in self.all.iter().enumerate() {

@@ -17,14 +17,14 @@ const AGAIN: Duration = Duration::from_millis(500);
 /// `qctl config watch`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Each line begins with its position: whoever was cut off goes on with --after and
-the last one, on any node. This program does so by itself when the service of
-its node starts again. When the next change is gone by then, everything is told
-anew.")]
+Each line begins with its position. To resume after an interruption, pass the
+last position to --after, on any node. This command resumes automatically when
+its node's service restarts. If the next change is no longer kept by then, all
+values are printed again.")]
 pub(super) struct Args {
-    /// The key; all without it
+    /// The key (default: all keys)
     key: Option<String>,
-    /// Only what comes behind this position
+    /// Only changes after this position
     #[arg(long, value_name = "POSITION")]
     after: Option<String>,
     #[command(flatten)]

@@ -49,12 +49,12 @@ const OF_DISK: [&str; 8] = [
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Examples:
-  qctl why                 what is wrong, and how that came
+  qctl why                 every problem, and the events that led to it
   qctl why web             why this group is where it is, or is not
   qctl why b               the same for a node
-  qctl why disk            who has had the quorum disk")]
+  qctl why disk            which nodes have owned the quorum disk")]
 pub(crate) struct Args {
-    /// A group, a node, a resource such as web.address, or `disk`; everything that is wrong, if none is named
+    /// A group, a node, a resource such as web.address, or `disk` (default: everything that is wrong)
     name: Option<String>,
     #[command(flatten)]
     host: Host,
@@ -163,7 +163,7 @@ fn reason(status: &Status, events: &[Event], name: &str) -> Result<Reason, Failu
                 // Each node keeps what its own resources have done.
                 let elsewhere = group.node.as_ref().filter(|on| **on != status.seen_by);
                 if let Some(on) = elsewhere {
-                    is += &format!("; {on} knows more: there, qctl why {name}");
+                    is += &format!("; {on} has the details; run there: qctl why {name}");
                 }
                 return Ok(with(is, BTreeMap::new()));
             }
@@ -172,7 +172,7 @@ fn reason(status: &Status, events: &[Event], name: &str) -> Result<Reason, Failu
     if name == "disk" {
         let owner = status.owner.as_deref();
         let is = owner.map_or_else(
-            || "has no owner that this node knows".to_owned(),
+            || "has no owner known to this node".to_owned(),
             |owner| format!("is held by {owner}"),
         );
         let own = events
@@ -238,7 +238,10 @@ impl Report for Reasons {
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         if self.reasons.is_empty() {
             return match self.problems.as_slice() {
-                [] => writeln!(page, "nothing is wrong; qctl why NAME tells of one thing"),
+                [] => writeln!(
+                    page,
+                    "nothing is wrong; qctl why NAME explains one group, node or resource"
+                ),
                 problems => writeln!(page, "{}", problems.join("; ")),
             };
         }

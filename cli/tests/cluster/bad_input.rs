@@ -91,7 +91,7 @@ fn a_new_machine_takes_the_place_of_a_dead_one_only_when_it_was_invited_to() {
 fn what_a_command_changes_is_not_set_by_hand() {
     let world = World::cluster(&["a"]);
     for (entry, next) in [
-        ("cluster/profile=fast", "chosen when a cluster is made"),
+        ("cluster/profile=fast", "fixed when the cluster is created"),
         ("cluster/disk=naa.1", "qctl cluster disk"),
     ] {
         let set = world.run("a", &["config", "set", entry]);

@@ -184,7 +184,7 @@ fn a_group_with_an_address_is_planned_for_no_node_without_its_cable() {
         shell("ip link set b-lan down");
         lan_on_b("failed");
         assert_eq!(to(), Value::Null);
-        run(&["group", "move", "web", "b"]).refused(107, "b is not reached in the network lan");
+        run(&["group", "move", "web", "b"]).refused(107, "b is unreachable in the network lan");
         shell("ip link set b-lan up");
         lan_on_b("up");
         until("it to have somewhere to go again", || {

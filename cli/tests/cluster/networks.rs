@@ -52,7 +52,7 @@ fn an_address_leaves_a_node_without_its_cable_and_the_rest_stays_there() {
             run(&wrong).refused(107, "not for clients");
             run(&["network", "set", "heart", "--for", "nothing"]).done();
             run(&["network", "set", "lan", "--for", "clients"])
-                .refused(107, "no other node would hear");
+                .refused(107, "no other node could reach");
             run(&["network", "set", "heart", "--for", "cluster"]).done();
             run(&["network", "set", "lan", "--for", "clients"]).done();
             until_up(&world, "heart");
@@ -170,10 +170,7 @@ fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
                 (shown["groups"][0]["state"] == "waiting").then(|| shown["groups"][0].clone())
             });
             assert!(
-                there["why"]
-                    .as_str()
-                    .unwrap()
-                    .starts_with("stands still on b"),
+                there["why"].as_str().unwrap().starts_with("is frozen on b"),
                 "{there:#}"
             );
             assert_eq!(there["resources"]["service"]["state"], "waiting");

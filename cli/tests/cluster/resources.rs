@@ -164,7 +164,7 @@ fn a_stop_that_hangs_is_forced_after_its_time_and_another_group_never_notices() 
     let mut events = world.watch("a", &["events", "--follow", "--of", "deaf.service"]);
     assert_eq!(
         run(&["group", "stop", "deaf"]).done()["result"],
-        "deaf is stopped, as somebody wants"
+        "deaf is stopped on request"
     );
     while !events.next()["text"]
         .as_str()

@@ -41,7 +41,7 @@ fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
     let again = ["config", "watch", "apps/shop", "--after", position];
     assert_eq!(world.watch("a", &again).next(), third);
     let nonsense = ["config", "watch", "apps", "--after", "yesterday"];
-    world.run("a", &nonsense).refused(1, "is no position");
+    world.run("a", &nonsense).refused(1, "is not a position");
 }
 
 #[test]

@@ -38,14 +38,14 @@ impl Judge<'_> {
     fn open_field(&self, key: &Key) -> Judged<Field> {
         let Some(field) = form_of(key.as_str()) else {
             let text = format!(
-                "there is no key {key}. qctl config list shows those that there are; applications keep theirs below apps/"
+                "there is no key {key}. qctl config list shows the existing keys; applications keep theirs below apps/"
             );
             return Err(refuse(code::NO_SUCH, text));
         };
         if field.by != By::People {
             let object = key.names().next().unwrap_or_default().trim_end_matches('s');
             let text = format!(
-                "{key} is not set by hand. What it says is changed by a command: qctl {object} --help"
+                "{key} is not set by hand. Use a command to change it: qctl {object} --help"
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -83,7 +83,7 @@ impl Judge<'_> {
 
 fn parse(key: &str) -> Judged<Key> {
     key.parse()
-        .map_err(|why| refuse(code::USAGE, format!("{key:?} is no key: {why}")))
+        .map_err(|why| refuse(code::USAGE, format!("{key:?} is not a valid key: {why}")))
 }
 
 /// The value as its key wants it. A text may be what somebody typed.

@@ -194,7 +194,7 @@ impl Judge<'_> {
 
 fn parse(key: &str) -> Judged<Key> {
     key.parse()
-        .map_err(|why| refuse(code::USAGE, format!("{key:?} is no key: {why}")))
+        .map_err(|why| refuse(code::USAGE, format!("{key:?} is not a valid key: {why}")))
 }
 
 fn not_configuration(key: &str) -> crate::database::Refusal {

@@ -40,7 +40,7 @@ impl Judge<'_> {
                 format!("there is a group {name} already. To change what it runs: {next}")
             }
             None => format!(
-                "there is a group {name} already, and it is another one: qctl group show {name}, qctl group set {name}"
+                "there is a group {name} already, with different settings: qctl group show {name}, qctl group set {name}"
             ),
         };
         Err(refuse(code::REFUSED, text))
@@ -73,7 +73,7 @@ impl Judge<'_> {
                 .node()
                 .map_or("does not run".into(), |node| format!("is on {node}"));
             let text = format!(
-                "{name}, which {runs}, would be stopped and forgotten. What it has on disks stays. To do that, say --yes"
+                "{name}, which {runs}, would be stopped and deleted. Its data on disks is kept. To confirm, add --yes"
             );
             return Err(refuse(code::REFUSED, text));
         }

@@ -177,7 +177,7 @@ impl<'a> Judge<'a> {
         let known = names(self.database.names_below(objects));
         refuse(
             code::NO_SUCH,
-            format!("there is no {kind} {name:?}; there is {known}"),
+            format!("there is no {kind} {name:?}; existing: {known}"),
         )
     }
 
@@ -204,7 +204,7 @@ pub(super) fn apply(
         let Some(field) = fields.iter().find(typed) else {
             let possible = fields.iter().filter(|field| field.by == By::People);
             let possible = names(possible.map(|field| field.name));
-            let text = format!("there is no setting {name:?} here; there is {possible}");
+            let text = format!("there is no setting {name:?} here; valid settings: {possible}");
             return Err(refuse(code::USAGE, text));
         };
         let key = key(&[above, &[field.name]].concat());

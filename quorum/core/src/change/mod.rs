@@ -108,7 +108,7 @@ impl Change {
         }
         let change = decoder.decode().map_err(form)?;
         if decoder.position() != bytes.len() {
-            return Err(NotAChange::Form("something stands behind it".into()));
+            return Err(NotAChange::Form("it has trailing bytes".into()));
         }
         Ok(change)
     }
@@ -166,7 +166,7 @@ impl Change {
             return Err(refuse(
                 code::REFUSED,
                 format!(
-                    "the database has changed: it is at {now} now, not at {at}. Look again, and repeat it with --if {now}"
+                    "the database has changed: it is at {now} now, not at {at}. Check the changes, then repeat the command with --if {now}"
                 ),
             ));
         }

@@ -87,9 +87,10 @@ impl Judge<'_> {
             Some((_, why)) if is_disk(why) => return self.hand_over(group, to),
             Some(obstacle) => {
                 let why = told(obstacle);
-                let text = format!("{name} cannot go to {to}: {why}. Who can take it: {}", {
-                    names(&standing.choices)
-                });
+                let text = format!(
+                    "{name} cannot go to {to}: {why}. Nodes that can take it: {}",
+                    { names(&standing.choices) }
+                );
                 return Err(refuse(code::REFUSED, text));
             }
             None => {}
@@ -138,7 +139,7 @@ impl Judge<'_> {
             .as_ref()
             .is_some_and(|present| present.released);
         if moves && !group.held {
-            let text = format!("{name} is stopping or moving now: hold it when that is over");
+            let text = format!("{name} is stopping or moving now: hold it when that has finished");
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
@@ -163,8 +164,10 @@ impl Judge<'_> {
             .filter(|present| present.node == node)
         else {
             let text = match group.node() {
-                Some(other) => format!("{name} is not {node}'s: {other} is named for it"),
-                None => format!("{name} is not {node}'s: no node is named for it"),
+                Some(other) => {
+                    format!("{name} is not assigned to {node}: it is assigned to {other}")
+                }
+                None => format!("{name} is not assigned to {node} or to any other node"),
             };
             return Err(refuse(code::REFUSED, text));
         };

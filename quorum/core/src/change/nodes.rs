@@ -106,15 +106,14 @@ impl Judge<'_> {
             let free = (1..=u8::MAX)
                 .map(NodeNumber)
                 .find(|number| !taken.contains(number));
-            let free =
-                free.ok_or_else(|| refuse(code::REFUSED, "every number of a node is taken"))?;
+            let free = free.ok_or_else(|| refuse(code::REFUSED, "all node numbers are in use"))?;
             self.write_node(&mut edit, name, free, fingerprint, addresses)?;
             edit.set(key(&["nodes", name, "admitted"]), self.position.to_string());
             return Ok(edit.into_effects());
         };
         if old.evicted && !replaces {
             let text = format!(
-                "{name} was evicted a moment ago, and its last lease may still run: the same command again in some seconds"
+                "{name} was evicted a moment ago, and its last lease may still be valid: repeat the command in a few seconds"
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -193,7 +192,7 @@ impl Judge<'_> {
         if let Some(first) = held.first() {
             let (_, next) = self.hold_of(first);
             let text = format!(
-                "{name} has groups that are held, and would end with it: {}. To let them go: {next}",
+                "{name} has groups that are held, and would stop with it: {}. To let them move: {next}",
                 names(held.iter().map(|group| &group.name))
             );
             return Err(refuse(code::REFUSED, text));
@@ -229,8 +228,8 @@ impl Judge<'_> {
         if !yes {
             let there = names(self.groups_on(name).map(|group| &group.name));
             let text = format!(
-                "{name} would never be heard again without a new invitation. Its groups start elsewhere: {there}. \
-                 To do that, say --yes"
+                "{name} could not return without a new invitation. Its groups start elsewhere: {there}. \
+                 To confirm, add --yes"
             );
             return Err(refuse(code::REFUSED, text));
         }

@@ -192,7 +192,7 @@ impl Found<'_> {
             {
                 let name = &node.name;
                 let text = format!(
-                    "no other node would hear {name}: it has no address in a network for the cluster"
+                    "no other node could reach {name}: it has no address in a network for the cluster"
                 );
                 self.tell(code::REFUSED, text);
             }

@@ -22,7 +22,7 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         if node.evicted {
-            let text = format!("{name} was evicted, and is no node any more");
+            let text = format!("{name} was evicted, and is no longer a node");
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();

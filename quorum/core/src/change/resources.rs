@@ -21,7 +21,7 @@ impl Judge<'_> {
         if existing && !effects.is_empty() {
             let name = &new.name;
             let text = format!(
-                "{group} has a resource {name} already, and it is another one: qctl resource set {group}.{name}"
+                "{group} has a resource {name} already, with different settings: qctl resource set {group}.{name}"
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -174,7 +174,7 @@ impl Judge<'_> {
     pub(super) fn follow(&self, group: &str, name: &str, paths: &[String], add: bool) -> Judged {
         let (_, resource) = self.resource(group, name)?;
         if let Some(odd) = paths.iter().find(|path| !path.starts_with('/')) {
-            let text = format!("{odd:?} is no whole path: it has to begin with \"/\"");
+            let text = format!("{odd:?} is not an absolute path: it must begin with \"/\"");
             return Err(refuse(code::USAGE, text));
         }
         let mut rest = resource.follows.clone();

@@ -46,7 +46,7 @@ impl fmt::Display for Obstacle {
             }
             Self::Unable(why) => write!(f, "cannot run it: {why}"),
             Self::Unreached(network, why) => {
-                write!(f, "is not reached in the network {network}: {why}")
+                write!(f, "is unreachable in the network {network}: {why}")
             }
         }
     }

@@ -169,7 +169,7 @@ impl fmt::Display for State {
             Self::Online(node) => write!(f, "is online on {node}"),
             Self::Starting(node) => write!(f, "is starting on {node}"),
             Self::Stopping(node) => write!(f, "is stopping on {node}"),
-            Self::Stopped => f.write_str("is stopped, as somebody wants"),
+            Self::Stopped => f.write_str("is stopped on request"),
             Self::Failed(why) => write!(f, "has failed: {why}"),
             Self::Lacks(node, missing) => {
                 write!(f, "waits for what is missing on {node}: {missing}")
@@ -178,7 +178,7 @@ impl fmt::Display for State {
             Self::LeaseRuns(node) => {
                 write!(
                     f,
-                    "was on {node}, which is silent and may run it until its lease is over"
+                    "was on {node}, which does not respond and may run it until its lease expires"
                 )
             }
             Self::Held(node) => write!(f, "was on {node}, which is lost, and is held"),

@@ -122,7 +122,7 @@ pub(super) fn disk_fails(views: &Views, seen: &Seen) -> BTreeMap<String, String>
         }
         let name = &missing?.name;
         Some(format!(
-            "stands still until the disk answers again: {name} is offline, and may have taken it"
+            "is frozen until the disk responds again: {name} is offline, and may have taken it"
         ))
     };
     let groups = views.groups.values();

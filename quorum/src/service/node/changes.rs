@@ -307,7 +307,7 @@ fn hold(for_ms: u64) -> Wanted {
 fn by_command(key: &str) -> Option<Problem> {
     let next = match key.strip_prefix("cluster/")? {
         "name" | "mode" | "profile" => {
-            "it is chosen when a cluster is made, and stays: qctl cluster create --help"
+            "it is fixed when the cluster is created: qctl cluster create --help"
         }
         "disk" => "qctl cluster disk NEW",
         "stopped" => "qctl cluster stop, or: qctl cluster start",

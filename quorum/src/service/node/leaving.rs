@@ -175,7 +175,7 @@ impl Service {
     /// What anybody is told on a machine that has left.
     pub(super) fn left(&self) -> Problem {
         let what = format!("this machine has left the cluster {}", self.seat.name);
-        let next = "to take part again: qctl cluster start";
+        let next = "to rejoin: qctl cluster start";
         Problem::new(code::REFUSED, what, next)
     }
 
@@ -205,7 +205,7 @@ impl Service {
             return Some(Problem::new(code::REFUSED, belongs, next));
         }
         if role != Role::Seeking {
-            let what = format!("{belongs}, and its lease there is not over");
+            let what = format!("{belongs}, and its lease there has not expired");
             return Some(Problem::new(NOT_YET, what, "the same command again"));
         }
         if !is_out {

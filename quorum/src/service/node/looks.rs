@@ -98,7 +98,7 @@ impl Service {
             Ok(after) => self.callers.watches.add(ask, watch.below, after),
             Err(_) => {
                 let next = "--after takes a position as this command prints it, such as 7.1234";
-                let what = "what stands behind --after is no position";
+                let what = "the value of --after is not a position";
                 ask.reply.fail(Problem::new(code::USAGE, what, next));
             }
         }

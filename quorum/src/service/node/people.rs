@@ -217,7 +217,7 @@ impl Service {
             Some(Err(_)) => {
                 let next =
                     "--if takes a position as `qctl status --json` prints it, such as 7.1234";
-                let what = "what stands behind --if is no position";
+                let what = "the value of --if is not a position";
                 return ask.reply.fail(Problem::new(code::USAGE, what, next));
             }
         };
@@ -326,7 +326,7 @@ impl Service {
             Some(Answer::Done { position, .. })
                 if waiting.patient && !(waiting.everywhere && self.knows(*position)) =>
             {
-                Some("every node to know it".to_owned())
+                Some("every node to apply it".to_owned())
             }
             Some(Answer::Done { changed, .. }) if waiting.patient => {
                 let goal = waiting.goal.as_ref();
@@ -339,7 +339,7 @@ impl Service {
                     }
                     // Many a command ends as soon as it has begun, and a node's report may be about to come.
                     None if *changed && goal.is_some() && now < since + STEADY => {
-                        Some("it to stay as it is".to_owned())
+                        Some("it to remain stable".to_owned())
                     }
                     None => None,
                 }
@@ -419,19 +419,19 @@ impl Service {
             let stays = !done && reply.is_wanted() && self.people.late().count() < late::LATE_MAX;
             let (what, next) = if done {
                 let what = format!("the change is in the log; it still waits for {waits_for}");
-                (what, "qctl status   (what has become of it)")
+                (what, "qctl status   (shows the result)")
             } else if stays {
                 kept = Some(Waiting::new(Whom::Late(command), None, false));
                 let what = format!(
-                    "no answer in time: it waits for {waits_for}, and is made as soon as that does"
+                    "no answer in time: it waits for {waits_for}, and will be applied then"
                 );
                 (
                     what,
-                    "qctl events   (reports it); to take it back, ask for the opposite",
+                    "qctl events   (reports the result); to undo it, request the opposite change",
                 )
             } else {
                 let what = format!("no answer in time: it waits for {waits_for}");
-                (what, "qctl status   (what has become of it)")
+                (what, "qctl status   (shows the result)")
             };
             reply.fail(Problem {
                 code: TIMED_OUT,
@@ -452,7 +452,7 @@ impl Service {
 const LOOK: Duration = Duration::from_millis(20);
 
 pub(super) fn only_root() -> Problem {
-    let next = "sudo, and the same command";
+    let next = "repeat the command with sudo";
     Problem::new(code::REFUSED, "only root may change the cluster", next)
 }
 
@@ -463,8 +463,8 @@ fn problem(answer: Answer) -> Problem {
         Answer::TooOld => Problem {
             code: UNKNOWN,
             outcome: Outcome::Unknown,
-            message: "nobody can tell any more whether it was done".into(),
-            next: "qctl status, and ask anew".into(),
+            message: "it is no longer known whether the change was applied".into(),
+            next: "check qctl status, then repeat the command if needed".into(),
         },
         Answer::Unknown { why } => Problem {
             code: UNKNOWN,

@@ -23,7 +23,7 @@ fn ms(span: Duration) -> u64 {
 }
 
 /// What is wrong with a machine that knows nothing of the others.
-const CUT_OFF: &str = "no network leads to this machine, so it hears none of the others: look at its cables and its switch";
+const CUT_OFF: &str = "no network leads to this machine, so it cannot reach the other nodes: look at its cables and its switch";
 
 /// The whole cluster; `troubles` is what is wrong with the quorum disk.
 pub(super) fn status(
@@ -48,14 +48,14 @@ pub(super) fn status(
     let mut problems = troubles;
     if node.has_left() {
         let text = format!(
-            "this machine has left {}, and tells what it knew then",
+            "this machine has left {}, and shows the state from that time",
             seat.name
         );
         problems.push(text);
     } else if owner.is_none() {
         let goes_on = node.lease().runs(now.at);
         let goes_on = if goes_on {
-            ", and what runs goes on"
+            "; running groups continue"
         } else {
             ""
         };
@@ -160,7 +160,9 @@ pub(super) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
             let mut resources = resources(node, group);
             let (mut state, mut why) = told(&standing.state, &resources);
             if let Some(on) = group.node().filter(|_| is_frozen(node, group)) {
-                why = format!("stands still on {on} until that hears an owner of the quorum disk");
+                why = format!(
+                    "is frozen on {on} until that node reaches an owner of the quorum disk"
+                );
                 state = "waiting";
                 let run = resources.values_mut().filter(|one| one.state == "online");
                 run.for_each(|one| one.state = state.to_owned());
@@ -218,7 +220,7 @@ fn told(state: &State, resources: &BTreeMap<String, Resource>) -> (&'static str,
 /// What has failed of a group.
 fn fault(resources: &BTreeMap<String, Resource>) -> Option<String> {
     let (name, one) = faulty(resources)?;
-    let why = one.why.as_deref().unwrap_or("nobody knows why");
+    let why = one.why.as_deref().unwrap_or("the reason is unknown");
     Some(format!(
         "{name} has {}: {why}",
         if one.state == "failed" {

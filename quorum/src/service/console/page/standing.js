@@ -14,7 +14,7 @@ export const faultOf = (group) =>
 
 /** Is it on its way up, or to another machine? */
 export const isUnderWay = (group) =>
-  ['starting', 'stopping'].includes(group.state) || /^is about to start|until its lease is over$/.test(group.why);
+  ['starting', 'stopping'].includes(group.state) || /^is about to start|until its lease (is over|expires)$/.test(group.why);
 
 /** The change that has set a group on its way. */
 function causeOf(group) {
@@ -58,7 +58,7 @@ export function sinceOf(group) {
   if (isDown(group) && picture.machines[group.node]?.heard === false) return silentSince(group.node);
   const { since, notBefore = 0 } = picture.watched.get(group.name) ?? {};
   // No event is about a group that freezes, so its last one would be misleading.
-  const logged = group.why.startsWith('stands still') ? undefined : picture.history.of(group.name).changedAt;
+  const logged = /^(stands still|is frozen)/.test(group.why) ? undefined : picture.history.of(group.name).changedAt;
   return since ?? (logged >= notBefore ? logged : undefined);
 }
 

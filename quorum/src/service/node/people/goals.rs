@@ -90,9 +90,7 @@ impl Service {
             "nowhere else to go, and still on {node}: {}",
             stays.join(", ")
         );
-        let next = format!(
-            "qctl why {first}; a reboot of {node} ends them, and they start again after it"
-        );
+        let next = format!("qctl why {first}; rebooting {node} stops them until it is back");
         Some(Problem::new(NOT_RUNNING, what, next))
     }
 
@@ -113,7 +111,7 @@ impl Service {
         let standing = self.node.standing_of(clock(), group);
         let view = self.node.views().groups.get(group);
         let (Some(standing), Some(view)) = (standing, view) else {
-            let what = format!("somebody has deleted {group}");
+            let what = format!("{group} was deleted in the meantime");
             return to.map(|_| Problem::new(NOT_RUNNING, what, "qctl group list"));
         };
         let state = &standing.state;
@@ -122,12 +120,12 @@ impl Service {
         {
             let why = self.turned_away(group, &to, &standing, at);
             let what = format!("{group} {state}, and not on {to}: {why}");
-            let next = format!("qctl why {group}   (how it came), then the same command again");
+            let next = format!("qctl why {group}   (shows the cause), then the same command again");
             return Some(Problem::new(NOT_RUNNING, what, next));
         }
         if let State::Online(_) = state {
             let (resource, fault) = view::fault_of(&self.node, view)?;
-            let next = format!("mend that, then: qctl resource clear {group}.{resource}");
+            let next = format!("fix that, then: qctl resource clear {group}.{resource}");
             return Some(Problem::new(NOT_RUNNING, format!("{group}: {fault}"), next));
         }
         (view.wanted && *state != State::Stopped).then(|| {
@@ -136,7 +134,7 @@ impl Service {
             } else if let State::Lacks(..) = state {
                 format!("qctl why {group}   (it starts again when that is back)")
             } else {
-                format!("mend that, then: qctl group start {group}")
+                format!("fix that, then: qctl group start {group}")
             };
             Problem::new(NOT_RUNNING, format!("{group} {state}"), next)
         })
@@ -161,7 +159,7 @@ impl Service {
             return format!("{node} {why}");
         }
         let reason = turn.map(|turn| turn.reason.clone());
-        reason.unwrap_or_else(|| "the log does not say why any more".to_owned())
+        reason.unwrap_or_else(|| "the reason is no longer in the log".to_owned())
     }
 }
 
