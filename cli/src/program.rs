@@ -37,13 +37,13 @@ pub(crate) fn refuse_unknown(command: &[OsString]) -> Result<(), Failure> {
     };
     let path = std::env::var_os("PATH").unwrap_or_else(|| PATH.into());
     match look(program, &path) {
-        Found::Yes => Ok(()),
-        Found::NotExecutable(file) => Err(Failure::new(
+        Lookup::Yes => Ok(()),
+        Lookup::NotExecutable(file) => Err(Failure::new(
             NOT_EXECUTABLE,
             format!("not started: {} cannot be executed", file.display()),
             "see its permissions (chmod +x), or name the program that reads it",
         )),
-        Found::No => Err(Failure::new(
+        Lookup::No => Err(Failure::new(
             NOT_FOUND,
             format!("not started: there is no program {}", program.display()),
             "name it by its full path; PATH may be another one here than in your shell",
@@ -52,30 +52,30 @@ pub(crate) fn refuse_unknown(command: &[OsString]) -> Result<(), Failure> {
 }
 
 #[derive(PartialEq, Eq, Debug)]
-enum Found {
+enum Lookup {
     Yes,
     NotExecutable(PathBuf),
     No,
 }
 
 /// As execvp(3) looks.
-fn look(program: &OsStr, path: &OsStr) -> Found {
+fn look(program: &OsStr, path: &OsStr) -> Lookup {
     let by_its_path = program.as_encoded_bytes().contains(&b'/');
     let folders = if by_its_path {
         vec![PathBuf::new()]
     } else {
         std::env::split_paths(path).collect()
     };
-    let mut found = Found::No;
+    let mut found = Lookup::No;
     for file in folders.iter().map(|folder| folder.join(program)) {
         if !file.is_file() {
             continue;
         }
         if can_execute(&file) {
-            return Found::Yes;
+            return Lookup::Yes;
         }
-        if found == Found::No {
-            found = Found::NotExecutable(file);
+        if found == Lookup::No {
+            found = Lookup::NotExecutable(file);
         }
     }
     found
@@ -87,19 +87,19 @@ fn can_execute(file: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Found, look};
+    use super::{Lookup, look};
     use std::ffi::OsStr;
 
     #[test]
     fn a_program_is_found_as_the_kernel_will_find_it() {
         let look = |program: &str, path: &str| look(OsStr::new(program), OsStr::new(path));
-        assert_eq!(look("sh", "/nowhere:/bin:/usr/bin"), Found::Yes);
-        assert_eq!(look("sh", "/nowhere"), Found::No);
-        assert_eq!(look("/bin/sh", "/nowhere"), Found::Yes);
-        assert_eq!(look("/bin/no-such-program", "/bin"), Found::No);
+        assert_eq!(look("sh", "/nowhere:/bin:/usr/bin"), Lookup::Yes);
+        assert_eq!(look("sh", "/nowhere"), Lookup::No);
+        assert_eq!(look("/bin/sh", "/nowhere"), Lookup::Yes);
+        assert_eq!(look("/bin/no-such-program", "/bin"), Lookup::No);
         // A folder is no program.
-        assert_eq!(look("/bin", "/"), Found::No);
+        assert_eq!(look("/bin", "/"), Lookup::No);
         let text = "/etc/passwd";
-        assert_eq!(look(text, "/bin"), Found::NotExecutable(text.into()));
+        assert_eq!(look(text, "/bin"), Lookup::NotExecutable(text.into()));
     }
 }

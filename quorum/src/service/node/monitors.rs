@@ -102,7 +102,7 @@ impl Monitors {
             let _ended = to.send(Letter::Link(letter));
         });
         let reached = links.all_reached();
-        let desk = Desk {
+        let supervisor = Supervisor {
             look_at: now() + LOOK,
             surroundings,
             tell: Box::new(tell),
@@ -114,7 +114,7 @@ impl Monitors {
         };
         std::thread::Builder::new()
             .name("monitors".into())
-            .spawn(move || desk.run(&mailbox))?;
+            .spawn(move || supervisor.run(&mailbox))?;
         Ok(Self { letters, reached })
     }
 
@@ -125,7 +125,7 @@ impl Monitors {
 
     pub(super) fn order(&self, order: Order) {
         if let Order::Prolong(until) = order {
-            // At once: the desk may wait for one of them, and it has no reason to wake for this.
+            // At once: the supervisor may wait for one of them, and it has no reason to wake for this.
             return self.reached.prolong_all(until);
         }
         // Without its thread there is no service either.
@@ -143,7 +143,8 @@ enum Asked {
     End,
 }
 
-struct Kind {
+/// A resource that the node has ordered to run, until its end has been reported.
+struct Tracked {
     unit: Unit,
     monitor: String,
     asked: Asked,
@@ -169,7 +170,7 @@ struct Kind {
     program: String,
 }
 
-impl Kind {
+impl Tracked {
     fn new(unit: Unit, monitor: String) -> Self {
         Self {
             unit,
@@ -194,7 +195,8 @@ impl Kind {
     }
 }
 
-struct Desk {
+/// The thread that sends orders to the monitors and turns their reports into news for the node.
+struct Supervisor {
     look_at: Instant,
     surroundings: Surroundings,
     tell: Box<dyn Fn(Heard) + Send>,
@@ -206,10 +208,10 @@ struct Desk {
     /// The monitors that have yet to say what they run since before this service started.
     unheard: BTreeSet<String>,
     /// By the names that the monitors have for them.
-    units: BTreeMap<String, Kind>,
+    units: BTreeMap<String, Tracked>,
 }
 
-impl Desk {
+impl Supervisor {
     fn run(mut self, mailbox: &Receiver<Letter>) {
         for name in self.links.known() {
             self.links.reach(&name);
@@ -240,8 +242,11 @@ impl Desk {
     /// What a monitor keeps stands still when that hangs: it starts again under another one.
     fn end_hanging(&self) {
         for monitor in self.links.end_hanging(HANGS_AFTER) {
-            let of_it = self.units.values().filter(|kind| kind.monitor == monitor);
-            let units: Vec<Unit> = of_it.map(|kind| kind.unit.clone()).collect();
+            let of_it = self
+                .units
+                .values()
+                .filter(|tracked| tracked.monitor == monitor);
+            let units: Vec<Unit> = of_it.map(|tracked| tracked.unit.clone()).collect();
             let names = units.iter();
             let names: Vec<String> = names
                 .map(|unit| format!("{}.{}", unit.group, unit.resource))
@@ -308,41 +313,41 @@ impl Desk {
                 continue;
             };
             let present = self.units.get(&status.group);
-            if present.is_some_and(|kind| kind.pending.is_some()) {
+            if present.is_some_and(|tracked| tracked.pending.is_some()) {
                 // It was given up, and is to start again: that waits for the end of this life.
                 self.with(monitor, |client| client.kill(&status.group));
                 continue;
             }
-            let mut kind = Kind::new(unit.clone(), monitor.to_owned());
+            let mut tracked = Tracked::new(unit.clone(), monitor.to_owned());
             let state = match status.state {
                 Kept::Running if status.is_ready == Some(false) => State::Starting,
                 Kept::Starting => State::Starting,
                 Kept::Stopping => {
-                    kind.asked = Asked::Stop;
+                    tracked.asked = Asked::Stop;
                     State::Stopping
                 }
                 Kept::Clearing { .. } => {
-                    kind.asked = Asked::Fail;
+                    tracked.asked = Asked::Fail;
                     State::Stopping
                 }
                 Kept::Killing | Kept::LeftOver => {
-                    (kind.asked, kind.left) = (Asked::Fail, true);
+                    (tracked.asked, tracked.left) = (Asked::Fail, true);
                     State::Leftover(status.why.unwrap_or_else(|| HANGS.into()))
                 }
                 _ => State::Online,
             };
-            kind.frozen = matches!(status.state, Kept::Frozen | Kept::Freezing);
+            tracked.frozen = matches!(status.state, Kept::Frozen | Kept::Freezing);
             if state == State::Starting {
                 let within = unknown_spec().start_within;
-                kind.starting = Some((within, now() + within));
+                tracked.starting = Some((within, now() + within));
             }
             found.push(Found {
                 unit,
                 spec: unknown_spec(),
                 state,
-                frozen: kind.frozen,
+                frozen: tracked.frozen,
             });
-            self.units.insert(status.group.clone(), kind);
+            self.units.insert(status.group.clone(), tracked);
         }
         if self.unheard.is_empty() {
             (self.tell)(Heard::Found(found));
@@ -356,8 +361,8 @@ impl Desk {
     /// this one takes away what is left, so each of those units has failed. Where only the connection was lost they go on.
     fn compare(&mut self, monitor: &str, list: &[Status]) {
         const WHY: &str = "its monitor has ended";
-        let of_it = |kind: &Kind| kind.monitor == monitor && kind.pending.is_none();
-        let names = self.units.iter().filter(|(_, kind)| of_it(kind));
+        let of_it = |tracked: &Tracked| tracked.monitor == monitor && tracked.pending.is_none();
+        let names = self.units.iter().filter(|(_, tracked)| of_it(tracked));
         let names: Vec<String> = names.map(|(name, _)| name.clone()).collect();
         let there = |name: &String| {
             let mut there = list.iter().filter(|status| status.state.is_there());
@@ -375,8 +380,8 @@ impl Desk {
                     self.repeat_end(&name);
                 }
                 None => {
-                    if let Some(kind) = self.units.remove(&name) {
-                        self.ended(&kind, WHY, false);
+                    if let Some(tracked) = self.units.remove(&name) {
+                        self.ended(&tracked, WHY, false);
                     }
                 }
             }
@@ -385,12 +390,12 @@ impl Desk {
 
     /// Its monitor may not have heard that it is to end.
     fn repeat_end(&self, name: &str) {
-        let Some(kind) = self.units.get(name) else {
+        let Some(tracked) = self.units.get(name) else {
             return;
         };
-        match kind.asked {
+        match tracked.asked {
             Asked::Run | Asked::Fail => {}
-            Asked::Stop => self.with_unit(name, |client| client.stop(name, kind.stop_within)),
+            Asked::Stop => self.with_unit(name, |client| client.stop(name, tracked.stop_within)),
             Asked::End => self.with_unit(name, |client| client.kill(name)),
         }
     }
@@ -402,11 +407,11 @@ impl Desk {
             Order::Start(unit, spec) => self.start_unit(unit, &spec),
             Order::Stop(unit, within) => {
                 let name = name_of(&unit);
-                let Some(kind) = self.units.get_mut(&name) else {
+                let Some(tracked) = self.units.get_mut(&name) else {
                     return (self.tell)(Heard::News(News::Offline(unit)));
                 };
-                kind.asked = Asked::Stop;
-                kind.stop_within = within;
+                tracked.asked = Asked::Stop;
+                tracked.stop_within = within;
                 if !self.forget_pending(&name) {
                     self.with_unit(&name, |client| client.stop(&name, within));
                 }
@@ -414,11 +419,11 @@ impl Desk {
             Order::Thaw(group, assignment) => {
                 let until = self.links.until();
                 let mut names = self.names_of(&group, assignment);
-                names.retain(|name| self.units.get(name).is_some_and(|kind| kind.frozen));
+                names.retain(|name| self.units.get(name).is_some_and(|tracked| tracked.frozen));
                 let mut late = false;
                 for name in names {
-                    if let Some(kind) = self.units.get_mut(&name) {
-                        kind.thaws_until = Some(until);
+                    if let Some(tracked) = self.units.get_mut(&name) {
+                        tracked.thaws_until = Some(until);
                     }
                     self.with_unit(&name, |client| {
                         let thawed = client.thaw(&name, until);
@@ -436,12 +441,12 @@ impl Desk {
                 let mut units = names.iter().filter_map(|name| self.units.get(name));
                 if names.is_empty() {
                     (self.tell)(Heard::News(News::Ended(group, assignment)));
-                } else if units.all(Kind::is_still) {
+                } else if units.all(Tracked::is_still) {
                     (self.tell)(Heard::News(News::Ending(group, assignment)));
                 }
                 for name in names {
-                    if let Some(kind) = self.units.get_mut(&name) {
-                        kind.asked = Asked::End;
+                    if let Some(tracked) = self.units.get_mut(&name) {
+                        tracked.asked = Asked::End;
                     }
                     if !self.forget_pending(&name) {
                         self.with_unit(&name, |client| client.kill(&name));
@@ -459,23 +464,23 @@ impl Desk {
     }
 
     fn with_unit(&self, name: &str, act: impl FnOnce(&Client) -> Result<(), ClientError>) {
-        if let Some(kind) = self.units.get(name) {
-            self.with(&kind.monitor, act);
+        if let Some(tracked) = self.units.get(name) {
+            self.with(&tracked.monitor, act);
         }
     }
 
     fn names_of(&self, group: &str, assignment: Position) -> Vec<String> {
         let of = |unit: &Unit| unit.group == group && unit.assignment == assignment;
-        let units = self.units.iter().filter(|(_, kind)| of(&kind.unit));
+        let units = self.units.iter().filter(|(_, tracked)| of(&tracked.unit));
         units.map(|(name, _)| name.clone()).collect()
     }
 
     fn start_unit(&mut self, unit: Unit, spec: &Spec) {
         let name = name_of(&unit);
-        if let Some(kind) = self.units.get(&name) {
+        if let Some(tracked) = self.units.get(&name) {
             // It was found so late that the node had given it up.
-            if kind.unit == unit && (kind.asked, kind.frozen) == (Asked::Run, false) {
-                if kind.starting.is_none() {
+            if tracked.unit == unit && (tracked.asked, tracked.frozen) == (Asked::Run, false) {
+                if tracked.starting.is_none() {
                     (self.tell)(Heard::News(News::Online(unit)));
                 }
                 return;
@@ -492,10 +497,10 @@ impl Desk {
         } else {
             self.common.clone()
         };
-        let mut kind = Kind::new(unit, monitor.clone());
-        kind.starting = Some((spec.start_within, now() + spec.start_within));
-        kind.pending = Some(Box::new(start));
-        self.units.insert(name, kind);
+        let mut tracked = Tracked::new(unit, monitor.clone());
+        tracked.starting = Some((spec.start_within, now() + spec.start_within));
+        tracked.pending = Some(Box::new(start));
+        self.units.insert(name, tracked);
         self.links.reach(&monitor);
         self.begin_pending(&monitor);
     }
@@ -506,53 +511,57 @@ impl Desk {
             return;
         };
         let mut refused = Vec::new();
-        for (name, kind) in &mut self.units {
-            if kind.monitor != monitor {
+        for (name, tracked) in &mut self.units {
+            if tracked.monitor != monitor {
                 continue;
             }
-            let Some(start) = kind.pending.take() else {
+            let Some(start) = tracked.pending.take() else {
                 continue;
             };
             let start = start.until(self.links.until());
             match client.start(&start) {
                 // It may have begun. What becomes of it is news, or ends with its monitor.
                 Ok(()) | Err(ClientError::Silent) => {
-                    let starting = kind.starting.filter(|_| start.notifies);
-                    kind.starting = starting.map(|(within, _)| (within, now() + within));
-                    kind.why = None;
+                    let starting = tracked.starting.filter(|_| start.notifies);
+                    tracked.starting = starting.map(|(within, _)| (within, now() + within));
+                    tracked.why = None;
                     if let Some(program) = start.argv.first() {
-                        kind.program.clone_from(program);
+                        tracked.program.clone_from(program);
                     }
                 }
                 // The node knows nothing of it any more, and it is ending: the next life waits for that.
                 Err(ClientError::Refused(why @ Refusal::IsThere { .. })) => {
                     let latest = now() + LEFT_MAX;
-                    if kind.why.replace(why.to_string()).is_none()
-                        && let Some((_, until)) = &mut kind.starting
+                    if tracked.why.replace(why.to_string()).is_none()
+                        && let Some((_, until)) = &mut tracked.starting
                     {
                         *until = latest.min(*until);
                     }
-                    kind.pending = Some(Box::new(start));
+                    tracked.pending = Some(Box::new(start));
                 }
                 Err(why) => refused.push((name.clone(), why.to_string())),
             }
         }
         for (name, why) in refused {
-            if let Some(kind) = self.units.remove(&name) {
-                (self.tell)(Heard::News(News::Failed(kind.unit, why)));
+            if let Some(tracked) = self.units.remove(&name) {
+                (self.tell)(Heard::News(News::Failed(tracked.unit, why)));
             }
         }
     }
 
     /// What waits for its monitor never began. Did it?
     fn forget_pending(&mut self, name: &str) -> bool {
-        let waits = |kind: &Kind| kind.pending.is_some();
+        let waits = |tracked: &Tracked| tracked.pending.is_some();
         if !self.units.get(name).is_some_and(waits) {
             return false;
         }
-        if let Some(kind) = self.units.remove(name) {
-            let why = kind.why.as_deref();
-            self.ended(&kind, why.unwrap_or("its monitor was not reached"), false);
+        if let Some(tracked) = self.units.remove(name) {
+            let why = tracked.why.as_deref();
+            self.ended(
+                &tracked,
+                why.unwrap_or("its monitor was not reached"),
+                false,
+            );
         }
         true
     }
@@ -560,17 +569,17 @@ impl Desk {
     /// Ends what takes too long to start.
     fn end_late(&mut self) {
         let at = now();
-        let is_late = |kind: &Kind| kind.starting.is_some_and(|(_, until)| at >= until);
-        let late = self.units.iter().filter(|(_, kind)| is_late(kind));
+        let is_late = |tracked: &Tracked| tracked.starting.is_some_and(|(_, until)| at >= until);
+        let late = self.units.iter().filter(|(_, tracked)| is_late(tracked));
         let late: Vec<String> = late.map(|(name, _)| name.clone()).collect();
         for name in late {
             if self.forget_pending(&name) {
                 continue;
             }
-            if let Some(kind) = self.units.get_mut(&name)
-                && let Some((within, _)) = kind.starting.take()
+            if let Some(tracked) = self.units.get_mut(&name)
+                && let Some((within, _)) = tracked.starting.take()
             {
-                kind.why = Some(format!(
+                tracked.why = Some(format!(
                     "it was not ready, and said nothing, for {within:?}"
                 ));
                 self.with_unit(&name, |client| client.kill(&name));
@@ -582,9 +591,9 @@ impl Desk {
     fn tell_of_lost_thaws(&mut self) {
         let at = now();
         let mut lost = BTreeSet::new();
-        for kind in self.units.values_mut().filter(|kind| kind.frozen) {
-            if kind.thaws_until.take_if(|until| at >= *until).is_some() {
-                lost.insert((kind.unit.group.clone(), kind.unit.assignment));
+        for tracked in self.units.values_mut().filter(|tracked| tracked.frozen) {
+            if tracked.thaws_until.take_if(|until| at >= *until).is_some() {
+                lost.insert((tracked.unit.group.clone(), tracked.unit.assignment));
             }
         }
         for (group, assignment) in lost {
@@ -594,7 +603,7 @@ impl Desk {
 
     /// A monitor of its own is left when its resource is gone, and one of an earlier program when it keeps nothing.
     fn leave_idle(&mut self) {
-        let is_used = |name: &str| self.units.values().any(|kind| kind.monitor == name);
+        let is_used = |name: &str| self.units.values().any(|tracked| tracked.monitor == name);
         let names = self.links.names();
         let idle = names.filter(|name| **name != self.common && !is_used(name));
         let idle: Vec<String> = idle.cloned().collect();

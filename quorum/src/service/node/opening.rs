@@ -6,8 +6,8 @@ use super::beforehand::Questions;
 use super::check::Surveys;
 use super::clock::clock;
 use super::company::Company;
-use super::copies::Copies;
 use super::disks::{Disks, Sights};
+use super::duplicates::Duplicates;
 use super::fitness::Fitness;
 use super::followed::Follower;
 use super::held::Held;
@@ -106,11 +106,11 @@ impl Service {
         let disks = Disks::new(own_disk, &seat, letters.clone())?;
         let invitations = Invitations::default();
         let to = letters.clone();
-        let copies = Mutex::new(Copies::default());
+        let duplicates = Mutex::new(Duplicates::default());
         let beats = Beats::start(&identity, &seat.listen, times.heartbeat, move |event| {
             if let BeatEvent::Received(beat) = &event {
-                let mut copies = copies.lock().unwrap_or_else(PoisonError::into_inner);
-                if copies.has_come(beat) {
+                let mut duplicates = duplicates.lock().unwrap_or_else(PoisonError::into_inner);
+                if duplicates.has_come(beat) {
                     return;
                 }
             }

@@ -19,7 +19,7 @@ const GATHERING: Duration = Duration::from_millis(10);
 /// What could not be kept is tried again so often.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
 
-enum Order {
+enum Task {
     Follow(Record),
     Replace(Box<Database>),
     SetAside(String),
@@ -28,7 +28,7 @@ enum Order {
 /// Keeps a node's copy. It ends with [`StoreWriter::finish`]; dropped, it may leave an older copy behind a slow disk.
 #[derive(Debug)]
 pub struct StoreWriter {
-    orders: Option<Sender<Order>>,
+    orders: Option<Sender<Task>>,
     /// How many orders wait.
     waiting: Arc<AtomicUsize>,
     /// The queue was full: what is kept next is the whole database.
@@ -48,7 +48,7 @@ impl StoreWriter {
     ) -> io::Result<Self> {
         let (orders, queue) = channel();
         let waiting = Arc::new(AtomicUsize::new(0));
-        let desk = Desk {
+        let worker = Worker {
             waiting: waiting.clone(),
             store,
             database,
@@ -57,7 +57,7 @@ impl StoreWriter {
         };
         let thread = thread::Builder::new()
             .name("qctl-store".to_owned())
-            .spawn(move || desk.run(&queue))?;
+            .spawn(move || worker.run(&queue))?;
         Ok(Self {
             orders: Some(orders),
             waiting,
@@ -69,7 +69,7 @@ impl StoreWriter {
     /// Keeps a record that the node's copy has taken; `database` is that copy. It waits for nothing.
     pub fn follow(&mut self, record: &Record, database: &Database) {
         if !self.is_behind {
-            self.order(Order::Follow(record.clone()));
+            self.order(Task::Follow(record.clone()));
         } else if self.waiting.load(Ordering::Relaxed) <= QUEUE_MAX / 2 {
             self.replace(database);
         }
@@ -78,12 +78,12 @@ impl StoreWriter {
     /// Keeps a database that came as a whole. It waits for nothing.
     pub fn replace(&mut self, database: &Database) {
         self.is_behind = false;
-        self.order(Order::Replace(Box::new(database.clone())));
+        self.order(Task::Replace(Box::new(database.clone())));
     }
 
     /// Renames what is kept: it has what the cluster has not.
     pub fn set_aside(&mut self, why: &str) {
-        self.order(Order::SetAside(why.to_owned()));
+        self.order(Task::SetAside(why.to_owned()));
     }
 
     /// Ends when this database is kept, or cannot be. It waits for the disk.
@@ -93,11 +93,11 @@ impl StoreWriter {
         {
             self.waiting.fetch_add(1, Ordering::Relaxed);
             // A thread that has ended has said why.
-            drop(orders.send(Order::Replace(Box::new(database.clone()))));
+            drop(orders.send(Task::Replace(Box::new(database.clone()))));
         }
     }
 
-    fn order(&mut self, order: Order) {
+    fn order(&mut self, order: Task) {
         let Some(orders) = &self.orders else { return };
         if self.waiting.fetch_add(1, Ordering::Relaxed) < QUEUE_MAX {
             // A thread that has ended has said why.
@@ -119,7 +119,7 @@ impl Drop for StoreWriter {
     }
 }
 
-struct Desk {
+struct Worker {
     waiting: Arc<AtomicUsize>,
     store: Store,
     database: Database,
@@ -128,8 +128,8 @@ struct Desk {
     on_notice: Box<dyn Fn(StoreNotice) + Send>,
 }
 
-impl Desk {
-    fn run(mut self, queue: &Receiver<Order>) {
+impl Worker {
+    fn run(mut self, queue: &Receiver<Task>) {
         let mut next = None;
         loop {
             let order = match (next.take(), self.late_until) {
@@ -142,11 +142,11 @@ impl Desk {
                     .map_err(|_ended| RecvTimeoutError::Disconnected),
             };
             match order {
-                Ok(Order::Follow(first)) => {
+                Ok(Task::Follow(first)) => {
                     thread::sleep(GATHERING);
                     let mut records = vec![first];
                     while let Ok(order) = queue.try_recv() {
-                        let Order::Follow(record) = order else {
+                        let Task::Follow(record) = order else {
                             next = Some(order);
                             break;
                         };
@@ -155,12 +155,12 @@ impl Desk {
                     self.took(records.len());
                     self.follow(records);
                 }
-                Ok(Order::Replace(database)) => {
+                Ok(Task::Replace(database)) => {
                     self.took(1);
                     self.database = *database;
                     self.replace();
                 }
-                Ok(Order::SetAside(why)) => {
+                Ok(Task::SetAside(why)) => {
                     self.took(1);
                     self.set_aside(&why);
                 }

@@ -66,13 +66,13 @@ pub(super) fn names(identity: &Identity) -> Vec<String> {
 
 /// The keys of one file: for all disks, and for this one.
 #[derive(Default, PartialEq, Eq, Debug)]
-struct Found {
+struct KeysInFile {
     general: Option<String>,
     own: Option<String>,
 }
 
-fn parse(text: &str, names: &[String]) -> Found {
-    let mut found = Found::default();
+fn parse(text: &str, names: &[String]) -> KeysInFile {
+    let mut found = KeysInFile::default();
     let mut sections: Vec<String> = Vec::new();
     let (mut wwid, mut key) = (None, None);
     for line in text.lines() {
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(found.general.as_deref(), Some("0xabc"));
         assert_eq!(found.own.as_deref(), Some("0x7"));
         let other = "multipaths {\n multipath {\n  wwid other\n  reservation_key 0x9\n }\n}\n";
-        assert_eq!(parse(other, &ours()), Found::default());
+        assert_eq!(parse(other, &ours()), KeysInFile::default());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 )]
 
 use super::units::text_of;
-use super::{Asked, Desk, HANGS, Heard, Kind};
+use super::{Asked, HANGS, Heard, Supervisor, Tracked};
 use crate::host::now;
 use crate::kinds::CANNOT_RUN_HERE;
 use crate::monitor::{State as Kept, Status};
@@ -17,73 +17,73 @@ use std::path::Path;
 /// The status of a command that was killed.
 const KILLED: u8 = 128 + 9;
 
-impl Desk {
+impl Supervisor {
     pub(super) fn changed(&mut self, status: &Status) {
-        let Some(kind) = self.units.get_mut(&status.group) else {
+        let Some(tracked) = self.units.get_mut(&status.group) else {
             return;
         };
-        if kind.pending.is_some() {
+        if tracked.pending.is_some() {
             if !status.state.is_there() {
                 // Its last life has made room.
-                let monitor = kind.monitor.clone();
+                let monitor = tracked.monitor.clone();
                 self.begin_pending(&monitor);
             }
             return;
         }
         // News of the unit's last life.
-        if status.assignment.as_deref() != Some(&text_of(&kind.unit)) {
+        if status.assignment.as_deref() != Some(&text_of(&tracked.unit)) {
             return;
         }
-        if status.said != kind.said {
-            kind.said.clone_from(&status.said);
-            if let Some((within, until)) = &mut kind.starting {
+        if status.said != tracked.said {
+            tracked.said.clone_from(&status.said);
+            if let Some((within, until)) = &mut tracked.starting {
                 *until = now() + *within;
             }
             let text = status.said.clone().unwrap_or_default();
-            (self.tell)(Heard::News(News::Says(kind.unit.clone(), text)));
+            (self.tell)(Heard::News(News::Says(tracked.unit.clone(), text)));
         }
-        let (group, assignment) = (kind.unit.group.clone(), kind.unit.assignment);
+        let (group, assignment) = (tracked.unit.group.clone(), tracked.unit.assignment);
         let is_silent = status.is_silent != Some(false);
         let is_killed = match status.state {
             // The node may have it ended as soon as it stands still.
-            Kept::Killing | Kept::Ended { status: KILLED } if kind.asked == Asked::End => {
-                std::mem::take(&mut kind.is_forced)
+            Kept::Killing | Kept::Ended { status: KILLED } if tracked.asked == Asked::End => {
+                std::mem::take(&mut tracked.is_forced)
             }
             // So quickly that nobody has seen it being killed.
-            Kept::Ended { status: KILLED } => kind.asked == Asked::Stop && !kind.left,
+            Kept::Ended { status: KILLED } => tracked.asked == Asked::Stop && !tracked.left,
             _ => false,
         };
         if is_killed {
-            let news = News::Silent(kind.unit.clone(), HANGS.into());
+            let news = News::Silent(tracked.unit.clone(), HANGS.into());
             (self.tell)(Heard::ForPeople(news));
         }
-        let program = kind.program.clone();
+        let program = tracked.program.clone();
         let why = || why(status, &program);
         match status.state {
-            Kept::Running if kind.frozen => {
-                (kind.frozen, kind.thaws_until) = (false, None);
+            Kept::Running if tracked.frozen => {
+                (tracked.frozen, tracked.thaws_until) = (false, None);
                 // It may have said so just before it stood still.
-                let is_ready = kind.asked == Asked::Run && status.is_ready != Some(false);
-                if is_ready && kind.starting.take().is_some() {
-                    (self.tell)(Heard::News(News::Online(kind.unit.clone())));
+                let is_ready = tracked.asked == Asked::Run && status.is_ready != Some(false);
+                if is_ready && tracked.starting.take().is_some() {
+                    (self.tell)(Heard::News(News::Online(tracked.unit.clone())));
                 }
                 self.thawed(group, assignment);
             }
-            Kept::Running if kind.asked == Asked::Run && status.is_ready != Some(false) => {
-                kind.starting = None;
-                (self.tell)(Heard::News(News::Online(kind.unit.clone())));
+            Kept::Running if tracked.asked == Asked::Run && status.is_ready != Some(false) => {
+                tracked.starting = None;
+                (self.tell)(Heard::News(News::Online(tracked.unit.clone())));
             }
             // It is about to be killed, and the others of its group go on.
-            Kept::Frozen if kind.asked != Asked::Run || kind.why.is_some() => {
-                kind.is_forced |= kind.asked == Asked::Stop;
+            Kept::Frozen if tracked.asked != Asked::Run || tracked.why.is_some() => {
+                tracked.is_forced |= tracked.asked == Asked::Stop;
             }
             Kept::Frozen => {
-                kind.frozen = true;
+                tracked.frozen = true;
                 (self.tell)(Heard::News(News::Frozen(group, assignment)));
             }
-            Kept::Killing if kind.asked == Asked::Stop && is_silent => {
-                (kind.left, kind.is_forced) = (true, false);
-                let news = News::Silent(kind.unit.clone(), HANGS.into());
+            Kept::Killing if tracked.asked == Asked::Stop && is_silent => {
+                (tracked.left, tracked.is_forced) = (true, false);
+                let news = News::Silent(tracked.unit.clone(), HANGS.into());
                 (self.tell)(Heard::News(news));
             }
             Kept::Clearing { .. } => self.fails(&status.group, &why(), is_unfit(status)),
@@ -92,9 +92,9 @@ impl Desk {
                 self.is_left(&status.group, &why(), is_silent);
             }
             Kept::Ended { .. } | Kept::NotStarted { .. } => {
-                if let Some(kind) = self.units.remove(&status.group) {
-                    let why = kind.why.clone().unwrap_or_else(why);
-                    self.ended(&kind, &why, is_unfit(status));
+                if let Some(tracked) = self.units.remove(&status.group) {
+                    let why = tracked.why.clone().unwrap_or_else(why);
+                    self.ended(&tracked, &why, is_unfit(status));
                     self.leave_idle();
                 }
             }
@@ -104,15 +104,15 @@ impl Desk {
 
     /// The unit does not run any more, and something of it is still there.
     pub(super) fn fails(&mut self, name: &str, why: &str, is_unfit: bool) {
-        let Some(kind) = self.units.get_mut(name) else {
+        let Some(tracked) = self.units.get_mut(name) else {
             return;
         };
-        let stood_still = std::mem::take(&mut kind.frozen);
-        kind.starting = None;
-        let unit = kind.unit.clone();
-        if kind.asked == Asked::Run {
-            kind.asked = Asked::Fail;
-            let why = kind.why.clone().unwrap_or_else(|| why.to_owned());
+        let stood_still = std::mem::take(&mut tracked.frozen);
+        tracked.starting = None;
+        let unit = tracked.unit.clone();
+        if tracked.asked == Asked::Run {
+            tracked.asked = Asked::Fail;
+            let why = tracked.why.clone().unwrap_or_else(|| why.to_owned());
             let unit = unit.clone();
             (self.tell)(Heard::News(if is_unfit {
                 News::Unfit(unit, why)
@@ -127,11 +127,11 @@ impl Desk {
 
     /// What is there of the unit does not go away.
     fn is_left(&mut self, name: &str, what: &str, is_silent: bool) {
-        let Some(kind) = self.units.get_mut(name) else {
+        let Some(tracked) = self.units.get_mut(name) else {
             return;
         };
-        let (unit, what) = (kind.unit.clone(), what.to_owned());
-        kind.left |= is_silent;
+        let (unit, what) = (tracked.unit.clone(), what.to_owned());
+        tracked.left |= is_silent;
         let news = if is_silent {
             News::Silent(unit, what)
         } else {
@@ -145,23 +145,23 @@ impl Desk {
     fn thawed(&self, group: String, assignment: Position) {
         let names = self.names_of(&group, assignment);
         let mut units = names.iter().filter_map(|name| self.units.get(name));
-        if !units.any(|kind| kind.frozen) {
+        if !units.any(|tracked| tracked.frozen) {
             (self.tell)(Heard::News(News::Thawed(group, assignment)));
         }
     }
 
     /// Nothing of the unit is left.
-    pub(super) fn ended(&self, kind: &Kind, why: &str, is_unfit: bool) {
-        let unit = kind.unit.clone();
+    pub(super) fn ended(&self, tracked: &Tracked, why: &str, is_unfit: bool) {
+        let unit = tracked.unit.clone();
         let (group, assignment) = (unit.group.clone(), unit.assignment);
         let is_last = self.names_of(&group, assignment).is_empty();
-        let stood_still = kind.frozen && kind.asked != Asked::End;
-        if kind.asked == Asked::Run && is_unfit {
+        let stood_still = tracked.frozen && tracked.asked != Asked::End;
+        if tracked.asked == Asked::Run && is_unfit {
             let news = News::Unfit(unit.clone(), why.to_owned());
             (self.tell)(Heard::News(news));
             return (self.tell)(Heard::News(News::Cleared(unit)));
         }
-        let news = match kind.asked {
+        let news = match tracked.asked {
             Asked::Run => News::Failed(unit, why.to_owned()),
             Asked::Fail => News::Cleared(unit),
             Asked::Stop => News::Offline(unit),
@@ -172,7 +172,7 @@ impl Desk {
         if stood_still {
             self.thawed(group.clone(), assignment);
         }
-        if kind.left && is_last {
+        if tracked.left && is_last {
             // The group may have answered its release already, and waits only for this to start here again.
             (self.tell)(Heard::News(News::Ended(group, assignment)));
         }

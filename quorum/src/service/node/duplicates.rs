@@ -10,9 +10,9 @@ const REMEMBERED: usize = 16;
 
 /// The last datagrams of each node.
 #[derive(Debug, Default)]
-pub(super) struct Copies(BTreeMap<NodeNumber, VecDeque<Vec<u8>>>);
+pub(super) struct Duplicates(BTreeMap<NodeNumber, VecDeque<Vec<u8>>>);
 
-impl Copies {
+impl Duplicates {
     /// Has this one come before? Each is numbered by its sender, so no two say the same.
     pub(super) fn has_come(&mut self, beat: &Beat) -> bool {
         let last = self.0.entry(beat.from).or_default();
@@ -29,14 +29,14 @@ impl Copies {
 
 #[cfg(test)]
 mod tests {
-    use super::{Beat, Copies, REMEMBERED};
+    use super::{Beat, Duplicates, REMEMBERED};
     use quorum_core::ids::NodeNumber;
 
     #[test]
     fn what_has_come_over_one_network_is_not_heard_over_the_other() {
-        let mut copies = Copies::default();
+        let mut duplicates = Duplicates::default();
         let mut has_come = |from, address: &str, says: usize| {
-            copies.has_come(&Beat {
+            duplicates.has_come(&Beat {
                 from: NodeNumber(from),
                 address: address.parse().unwrap(),
                 bytes: says.to_be_bytes().to_vec(),
