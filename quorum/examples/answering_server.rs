@@ -5,7 +5,7 @@
 //! qctl resource add db.server program command=/usr/local/bin/answering_server server='/usr/sbin/db --port 5432' port=5432
 //! ```
 //!
-//! The contract is in `docs/resources.md`. Nothing of this project is linked: JSON is read and written, that is all.
+//! The contract is in `docs/own-types.md`. Nothing of this project is linked: JSON is read and written, that is all.
 
 #![expect(clippy::print_stdout, reason = "standard output is its way to talk")]
 

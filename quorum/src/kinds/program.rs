@@ -1,6 +1,6 @@
 //! A type of others: a program that is called with an action, reads JSON and answers in lines of JSON.
 //!
-//! `docs/resources.md` has the contract, and `examples/` a type in Python and one in Rust. Nothing of ours has to be linked.
+//! `docs/own-types.md` has the contract, and `examples/` a type in Python and one in Rust. Nothing of ours has to be linked.
 
 use super::description::{Description, Need, Parameter};
 use super::errand::{Errand, Heard, Lines, Sign, last_line};
