@@ -21,7 +21,7 @@ export function forecast({ changed, actions }, effect, subject) {
 /** The length of a pause is estimated only from what this group has taken before. */
 function inWords({ action, group, text }) {
   if (action === 'stop')
-    return text.replace(/, and then is stopped on request$/, ', and stays stopped until it is started');
+    return text.replace(/, and then is stopped(, as somebody wants| on request)$/, ', and stays stopped until it is started');
   if (action !== 'move') return text;
   const { startMs, stopMs } = picture.history.of(group);
   if (startMs >= 0 && stopMs >= 0) return `${text} and pauses for about ${span(startMs + stopMs)}`;

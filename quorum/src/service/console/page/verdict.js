@@ -69,7 +69,7 @@ function judge(status) {
 function oneDown(group) {
   if (isPlanned(group)) return sentence(`${group.name} ${group.why} (${whyUnderWay(group)})`);
   const down = `${group.name} is down${sinceText(sinceOf(group))}`;
-  if (group.why.endsWith('until its lease is over'))
+  if (/until its lease (is over|expires)$/.test(group.why))
     return `${down}: ${group.node} is silent. It can start elsewhere when its lease there is over.`;
   const cause = isUnderWay(group) && group.state !== 'waiting' && whyUnderWay(group);
   if (cause) return `${down}: ${fullStop(clip(cause, 100))} ${sentence(`it ${group.why}`)}`;

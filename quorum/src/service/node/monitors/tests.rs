@@ -1,4 +1,4 @@
-//! The desk beside monitors that a test plays.
+//! The supervisor beside monitors that a test plays.
 
 use super::units::{name_of, text_of, unknown_spec};
 use super::{Heard, Monitors, Surroundings};
@@ -53,7 +53,7 @@ impl Stage {
         }
     }
 
-    /// The desk calls this monitor, and is greeted.
+    /// The supervisor calls this monitor, and is greeted.
     fn greet(&self, monitor: usize) -> Line {
         let (stream, _) = self.listeners[monitor].accept().unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
