@@ -93,7 +93,12 @@ pub fn description() -> Value {
 fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let request = (route.request)(generator).to_value();
     let answer = (route.answer)(generator);
-    let mut fields = Fields::of(&request);
+    // A request that only wraps another one has the fields of that one.
+    let wrapped = request["$ref"]
+        .as_str()
+        .and_then(|path| path.rsplit('/').next());
+    let wrapped = wrapped.and_then(|name| generator.definitions().get(name));
+    let mut fields = Fields::of(wrapped.unwrap_or(&request));
     let in_path = route.path.split('/').filter_map(field);
     let mut parameters: Vec<Value> = in_path.map(|name| fields.take(name, "path")).collect();
     let text = request["description"].as_str().unwrap_or_default();
