@@ -1,6 +1,7 @@
 //! `qctl console`: the page, on the loopback of the computer where it is typed.
 
 mod browser;
+mod way;
 
 use super::host::Host;
 use crate::Context;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
+use way::{News, Way};
 
 /// The pause between two looks at whether the node still answers.
 const TURN: Duration = Duration::from_millis(500);
@@ -23,10 +25,17 @@ const TURN: Duration = Duration::from_millis(500);
 Prints a link that admits one browser, and serves the page on 127.0.0.1 until
 ^C. Enter prints another link. The page may do what you may do with qctl.
 
+With --ssh it switches to another machine when that one dies. It names the
+others as you have named the first: root@a.example.com, root@b.example.com.
+
 Examples:
+  qctl console --ssh root@a         on your laptop
   qctl console                      on a machine of the cluster
   qctl console --read-only          for a wall display")]
 pub(crate) struct Args {
+    /// With --ssh: how ssh reaches the other machines, where that cannot be guessed
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
+    fallback: Vec<String>,
     /// The port on 127.0.0.1; a free one without it
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
@@ -43,10 +52,11 @@ pub(crate) struct Args {
 impl Args {
     /// Serves the page until a signal ends the program.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        self.host.status()?;
+        let mut way = self.connect(context)?;
+        let own = self.host.places().socket();
         let mut settings = GatewaySettings::default();
         settings.port = self.port.unwrap_or(0);
-        settings.socket = self.host.places().socket();
+        settings.socket = way.as_ref().map_or(own, |way| way.socket().to_owned());
         settings.read_only = self.read_only;
         let gateway = Gateway::start(settings).map_err(|why| {
             let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
@@ -70,9 +80,35 @@ impl Args {
             if entered.recv_timeout(TURN).is_ok() {
                 context.output.event(&Link(link(&gateway)?))?;
             }
-            if gateway.is_watched() {
-                drop(opened.take());
+            if !gateway.is_watched() {
+                continue;
             }
+            drop(opened.take());
+            let Some(way) = &mut way else { continue };
+            match way.mend() {
+                News::None => {}
+                News::Switched(from, to) => {
+                    gateway.switch_to(way.socket());
+                    let text = format!("the connection to {from} was lost; {to} answers now");
+                    context.output.message(&text);
+                }
+                News::Lost(tried) => context.output.message(&format!(
+                    "no machine answers at {}; still trying. If ssh knows them by other names: --fallback HOST",
+                    tried.join(", ")
+                )),
+            }
+        }
+    }
+
+    /// Makes sure that a service answers: through ssh, or on this machine.
+    fn connect(&self, context: &Context) -> Result<Option<Way>, Failure> {
+        match &context.global.ssh {
+            Some(destination) => Way::open(&self.host, destination, &self.fallback).map(Some),
+            None if self.fallback.is_empty() => self.host.status().map(|_| None),
+            None => Err(Failure::usage(
+                "--fallback names machines for --ssh",
+                "qctl console --ssh HOST --fallback OTHER",
+            )),
         }
     }
 }

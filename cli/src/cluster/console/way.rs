@@ -1,0 +1,226 @@
+//! The way from the console to one node, and to another one when that stops answering.
+
+use crate::cluster::host::{Host, LOOK_MAX};
+use crate::cluster::ssh::{Tunnel, check_destination};
+use crate::exit::{Exit, Failure};
+use quorum::service::admin::{AdminClient, AdminError};
+use quorum::service::node::{NodeStatus, Status};
+use quorum::service::requests::{GetStatus, GetWaiting};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// A node that has not answered a trivial request in this time, and in the client's grace, counts as dead.
+const PROBE_MAX: Duration = Duration::from_millis(500);
+
+/// The list of nodes is read anew this often, while somebody looks.
+const LEARN_EVERY: Duration = Duration::from_secs(60);
+
+/// After no node has answered, ssh is tried again after this time.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// An ssh connection to a node, and what is needed to replace it.
+pub(super) struct Way {
+    tunnel: Tunnel,
+    /// The socket of the service on every node.
+    remote: PathBuf,
+    /// What the user has typed, and the node that answered there.
+    first: (String, String),
+    /// The destinations that the user has named for the other nodes.
+    fallbacks: Vec<String>,
+    /// The last status, without its groups.
+    known: Status,
+    learn_at: Instant,
+    /// When ssh is tried again, while no node answers.
+    retry_at: Option<Instant>,
+}
+
+/// What has come of a look at the connection.
+pub(super) enum News {
+    None,
+    /// The first node has stopped answering, and the second one answers now.
+    Switched(String, String),
+    /// No node answers; these destinations were tried.
+    Lost(Vec<String>),
+}
+
+impl Way {
+    pub(super) fn open(
+        host: &Host,
+        destination: &str,
+        fallbacks: &[String],
+    ) -> Result<Self, Failure> {
+        fallbacks
+            .iter()
+            .try_for_each(|one| check_destination(one))?;
+        let remote = host.places().socket();
+        let tunnel = Tunnel::open(destination, &remote)?;
+        let known = status(&tunnel).map_err(|why| {
+            let next = format!("qctl --ssh {destination} status");
+            Failure::new(Exit::NotReady, why.to_string(), next)
+        })?;
+        Ok(Self {
+            tunnel,
+            remote,
+            first: (destination.to_owned(), known.seen_by.clone()),
+            fallbacks: fallbacks.to_vec(),
+            known,
+            learn_at: Instant::now() + LEARN_EVERY,
+            retry_at: None,
+        })
+    }
+
+    pub(super) fn socket(&self) -> &Path {
+        self.tunnel.socket()
+    }
+
+    /// Looks whether the node answers, and connects to another one if it does not.
+    pub(super) fn mend(&mut self) -> News {
+        let probe = AdminClient::new(self.socket()).ask(&GetWaiting::default(), PROBE_MAX);
+        if probe.is_ok() {
+            self.retry_at = None;
+            self.learn();
+            return News::None;
+        }
+        if self.retry_at.is_some_and(|at| Instant::now() < at) {
+            return News::None;
+        }
+        let destinations = destinations(&self.first, &self.fallbacks, &self.known);
+        let found = destinations.iter().find_map(|destination| {
+            let tunnel = Tunnel::open_unattended(destination, &self.remote).ok()?;
+            let status = status(&tunnel).ok()?;
+            is_same_cluster(&self.known, &status).then_some((tunnel, status))
+        });
+        let Some((tunnel, status)) = found else {
+            let earlier = self.retry_at.replace(Instant::now() + RETRY_AFTER);
+            return earlier.map_or(News::Lost(destinations), |_| News::None);
+        };
+        (self.tunnel, self.retry_at) = (tunnel, None);
+        let before = std::mem::replace(&mut self.known, status);
+        News::Switched(before.seen_by, self.known.seen_by.clone())
+    }
+
+    fn learn(&mut self) {
+        if Instant::now() >= self.learn_at {
+            self.learn_at = Instant::now() + LEARN_EVERY;
+            if let Ok(status) = status(&self.tunnel) {
+                self.known = status;
+            }
+        }
+    }
+}
+
+fn status(tunnel: &Tunnel) -> Result<Status, AdminError> {
+    let mut status = AdminClient::new(tunnel.socket()).ask(&GetStatus {}, LOOK_MAX)?;
+    status.groups = Vec::new();
+    Ok(status)
+}
+
+/// A short name may lead to a machine of another cluster, whose groups must not appear under the same buttons.
+fn is_same_cluster(known: &Status, found: &Status) -> bool {
+    let is_known = |node: &NodeStatus| {
+        let mut all = known.nodes.iter();
+        all.any(|one| one.name == node.name && one.addresses == node.addresses)
+    };
+    let mut nodes = found.nodes.iter();
+    known.cluster == found.cluster && nodes.any(|node| node.name == found.seen_by && is_known(node))
+}
+
+/// Where ssh looks for a node, in this order. Without fallbacks each node is named as the user has named the first one,
+/// and the nodes that were known to be offline, and the one that has just failed, come last.
+fn destinations(
+    (typed, first): &(String, String),
+    fallbacks: &[String],
+    known: &Status,
+) -> Vec<String> {
+    if !fallbacks.is_empty() {
+        return fallbacks.iter().chain([typed]).cloned().collect();
+    }
+    let Some(model) = known.nodes.iter().find(|node| node.name == *first) else {
+        return vec![typed.clone()];
+    };
+    let mut nodes: Vec<&NodeStatus> = known.nodes.iter().collect();
+    nodes.sort_by_key(|node| (node.name == known.seen_by, node.state == "offline"));
+    let named = nodes.into_iter().map(|node| alike(typed, model, node));
+    named.collect()
+}
+
+/// The destination for `node`, given that `typed` leads to `model`: the same user, domain and port, or its address in
+/// the same network.
+fn alike(typed: &str, model: &NodeStatus, node: &NodeStatus) -> String {
+    if node.name == model.name {
+        return typed.to_owned();
+    }
+    let is_uri = typed.starts_with("ssh://");
+    let scheme = if is_uri { "ssh://".len() } else { 0 };
+    let (user, rest) = typed.split_at(typed.rfind('@').map_or(scheme, |at| at + 1));
+    let port = rest.rfind(':').filter(|_| is_uri && !rest.ends_with(']'));
+    let (host, port) = rest.split_at(port.unwrap_or(rest.len()));
+    let ip = |address: &String| address.parse::<SocketAddr>().ok().map(|one| one.ip());
+    let typed_ip = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
+    let network = typed_ip.and_then(|typed| {
+        model
+            .addresses
+            .iter()
+            .position(|one| ip(one) == Some(typed))
+    });
+    let host = match network.and_then(|network| ip(node.addresses.get(network)?)) {
+        Some(IpAddr::V6(address)) if is_uri => format!("[{address}]"),
+        Some(address) => address.to_string(),
+        None => {
+            let domain = host.strip_prefix(model.name.as_str());
+            let domain = domain.filter(|domain| domain.starts_with('.'));
+            format!("{}{}", node.name, domain.unwrap_or_default())
+        }
+    };
+    format!("{user}{host}{port}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{destinations, is_same_cluster};
+    use quorum::service::node::Status;
+    use serde_json::json;
+
+    fn status(cluster: &str, seen_by: &str, network: u8) -> Status {
+        let node = |name: &str, number: u8, state: &str| {
+            json!({ "name": name, "number": number, "state": state, "owner": false, "leaving": false, "groups": [], "for_ms": 0,
+                "addresses": [format!("10.0.{network}.{number}:3343"), format!("[fd00::{number}]:3343")] })
+        };
+        let status = json!({ "cluster": cluster, "healthy": true, "problems": [], "seen_by": seen_by, "position": "1.1",
+            "owner": "a", "role": "member", "disk": { "name": "/dev/sdb", "wwid": "", "proof_age_ms": null },
+            "nodes": [node("a", 1, "online"), node("b", 2, "offline"), node("c", 3, "online")], "groups": [] });
+        serde_json::from_value(status).unwrap()
+    }
+
+    #[test]
+    fn other_nodes_are_named_as_the_first_one_was() {
+        let known = status("alpha", "a", 0);
+        for (typed, second) in [
+            ("a", "c"),
+            ("alias", "c"),
+            ("root@a.example.com", "root@c.example.com"),
+            (
+                "ssh://root@a.example.com:2222",
+                "ssh://root@c.example.com:2222",
+            ),
+            ("root@10.0.0.1", "root@10.0.0.3"),
+            ("fd00::1", "fd00::3"),
+            ("ssh://[fd00::1]", "ssh://[fd00::3]"),
+            ("root@10.0.0.9", "root@c"),
+        ] {
+            let all = destinations(&(typed.into(), "a".into()), &[], &known);
+            assert_eq!((&*all[0], &*all[2]), (second, typed));
+        }
+        let named = destinations(&("a".into(), "a".into()), &["x".into()], &known);
+        assert_eq!(named, ["x", "a"]);
+    }
+
+    #[test]
+    fn a_machine_of_another_cluster_is_not_used() {
+        let known = status("alpha", "a", 0);
+        assert!(is_same_cluster(&known, &status("alpha", "c", 0)));
+        assert!(!is_same_cluster(&known, &status("beta", "c", 0)));
+        assert!(!is_same_cluster(&known, &status("alpha", "c", 1)));
+    }
+}
