@@ -41,7 +41,7 @@ export const smooth = (text) => text.replace(/^(\S+): it /, '$1 ');
 
 /** Begins a sentence of the service with a capital, unless it begins with a name. */
 export const capital = (text) =>
-  text.replace(/^(the|this|no|nobody|there|it) /, (word) => word[0].toUpperCase() + word.slice(1));
+  text.replace(/^(the|this|no|nobody|there|it|on) /, (word) => word[0].toUpperCase() + word.slice(1));
 
 /** "a", "a and b", "a, b and 7 more". */
 export function names(all, most = 3) {
