@@ -1,0 +1,46 @@
+"""Scripts that the lab runs inside the page."""
+
+# The lowest contrast between any visible text and what is behind it, as WCAG computes it, with that text.
+LOWEST_CONTRAST = r"""(() => {
+  const channels = (colour) => colour.match(/[\d.]+/g).map(Number);
+  const linear = (value) => (value <= 10 ? value / 3294.6 : ((value / 255 + 0.055) / 1.055) ** 2.4);
+  const light = ([r, g, b]) => 0.2126 * linear(r) + 0.7152 * linear(g) + 0.0722 * linear(b) + 0.05;
+  const behind = (one) => {
+    const colour = channels(getComputedStyle(one).backgroundColor);
+    return colour[3] === 0 ? behind(one.parentElement) : colour;
+  };
+  const hasText = (one) => one.checkVisibility() && [...one.childNodes].some((node) => node.data?.trim());
+  return [...document.body.querySelectorAll('*')].filter(hasText).map((one) => {
+    const ratio = light(channels(getComputedStyle(one).color)) / light(behind(one));
+    return [Math.max(ratio, 1 / ratio), one.textContent];
+  }).sort((a, b) => a[0] - b[0])[0];
+})()"""
+
+# Notes every sentence that the page shows, however briefly.
+RECORD_SENTENCES = """
+window.sentences = [];
+new MutationObserver(() => sentences.push(document.getElementById('sentence').textContent))
+  .observe(document.getElementById('sentence'), { subtree: true, childList: true, characterData: true });
+"""
+
+# The service refuses markup as a name. This plays one that does not: it renames things in every answer.
+RENAME = """
+const real = fetch;
+window.fetch = async (path, options) => {
+  const answer = await real(path.replaceAll(MARKUP, 'a'), options);
+  const text = (await answer.text()).replace(/"(alpha|a|web|service)"/g, JSON.stringify(MARKUP));
+  return new Response(text, answer);
+};
+"""
+
+# Types into the search, and returns the milliseconds until the list has been laid out anew.
+TIME_SEARCH = """(() => {
+  const [search, began] = [document.getElementById('search'), performance.now()];
+  search.value = 'many-09';
+  search.dispatchEvent(new Event('input'));
+  document.body.offsetHeight;
+  return performance.now() - began;
+})()"""
+
+# Asks for a change without a button, and returns the status of the answer.
+STOP_WEB = "import('/page/api.js').then((api) => api.post('/groups/web/stop', {})).then(() => 200, (refusal) => refusal.status)"
