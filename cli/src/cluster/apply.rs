@@ -29,7 +29,7 @@ const STEADY: Duration = Duration::from_millis(500);
 /// `qctl config export`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-The file has groups, resources, networks, alerts, nodes and the keys under apps/.
+The file has groups, resources, networks, alerts, nodes and keys under apps/.
 It has no state and no secrets, so it can be kept in git.
 
 Examples:
@@ -96,6 +96,11 @@ impl Args {
             file: text_file::read(&self.file, FILE_BYTES_MAX)?,
             name: text_file::name(&self.file),
         };
+        if request.file.trim().is_empty() {
+            let message = format!("{} is empty", request.name);
+            let next = "check that the command that wrote it has succeeded";
+            return Err(Failure::usage(message, next));
+        }
         let made = host.ask(&request, within.max(LOOK_MAX))?;
         let mut plan = made.plan;
         for step in &made.steps {

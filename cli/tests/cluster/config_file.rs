@@ -221,6 +221,8 @@ fn a_mistake_has_its_line_and_the_nearest_known_name() {
             "10.0.0.1/24",
             "would both have the address 10.0.0.1",
         ),
+        ("alpha", "", "line 1: cluster is empty"),
+        ("cluster", "```toml\ncluster", "which is Markdown"),
     ] {
         let message = plan(&empty(), &FILE.replacen(right, wrong, 1)).unwrap_err();
         assert!(message.contains(expected), "{wrong}: {message}");

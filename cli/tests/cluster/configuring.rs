@@ -45,6 +45,8 @@ fn apply_shows_its_plan_and_stops_only_what_differs() {
     let windows: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(apply(&world, "a", windows, &[]).done()["changed"], false);
 
+    apply(&world, "a", "", &["--yes"]).refused(1, "is empty");
+
     let old = file.find("\n[groups.old]").unwrap();
     let edited = file[..old]
         .replace("' changed", "' again")

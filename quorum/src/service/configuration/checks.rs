@@ -6,7 +6,8 @@
 use super::mistakes::{Mistakes, suggestion};
 use super::wishes::Wishes;
 use super::{Configuration, Object};
-use crate::kinds::{self, COMMAND, Place, ocf};
+use crate::kinds::description::Description;
+use crate::kinds::{self, COMMAND, Outcome, Trouble, ocf};
 use quorum_core::database::{Database, Value};
 use quorum_core::views::Resource;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ pub(super) fn check(
         file,
         database,
         mistakes: Mistakes::default(),
+        agents: BTreeMap::new(),
     };
     for (name, group) in file.section("groups") {
         for field in ["after", "apart"] {
@@ -62,6 +64,8 @@ struct Checks<'a> {
     file: &'a Configuration,
     database: &'a Database,
     mistakes: Mistakes,
+    /// What the agents of this node say about themselves, by their types.
+    agents: BTreeMap<String, Option<Description>>,
 }
 
 impl Checks<'_> {
@@ -117,20 +121,32 @@ impl Checks<'_> {
             let given = parameters.entry(secret.to_owned());
             given.or_insert_with(|| "secret".to_owned());
         }
-        let checked = kinds::check(kind, &parameters).and_then(|()| {
-            if !kind.starts_with("ocf:") {
-                return Ok(());
-            }
-            ocf::check(Place {
-                kind: kind.to_owned(),
-                parameters,
-                ..Place::default()
-            })
-        });
+        let checked = kinds::check(kind, &parameters);
+        let checked = checked.and_then(|()| self.agent_accepts(kind, parameters));
         if let Err(why) = checked {
             self.mistakes
                 .note(self.file.line(&above), || format!("{group}.{name}: {why}"));
         }
+    }
+
+    /// Each agent is run once for its description. One that is not on this node may take any parameters.
+    fn agent_accepts(&mut self, kind: &str, mut parameters: BTreeMap<String, String>) -> Outcome {
+        if !kind.starts_with("ocf:") {
+            return Ok(());
+        }
+        let known = self.agents.entry(kind.to_owned());
+        let Some(agent) = known.or_insert_with(|| ocf::describe(kind).ok()) else {
+            return Ok(());
+        };
+        // These are not the agent's.
+        parameters.retain(|name, _| name != "promotable" && !name.contains('-'));
+        let names = agent.parameters.iter().map(|one| one.name.as_str());
+        let is_unknown = |name: &&String| !names.clone().any(|known| known == name.as_str());
+        if let Some(name) = parameters.keys().find(is_unknown) {
+            let hint = suggestion(name, names.clone());
+            return Err(Trouble(format!("{kind} has no parameter {name:?}; {hint}")));
+        }
+        agent.check(&parameters)
     }
 
     /// Agents and programs of others have parameters of their own; the built-in types have only those of their table.

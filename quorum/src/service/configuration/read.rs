@@ -77,6 +77,8 @@ impl<'a> Reader<'a> {
             "; the line has typographic quotes, dashes or spaces: type plain ones"
         } else if self.text.trim_start().starts_with('<') {
             "; qctl pacemaker import translates a CIB"
+        } else if text.starts_with("```") {
+            "; remove this line, which is Markdown"
         } else if text.contains('\\') {
             "; a text with backslashes goes between single quotes"
         } else {
@@ -119,7 +121,11 @@ impl<'a> Reader<'a> {
         for (line, name, item) in self.entries(table) {
             let written = Written::new(self.text, item);
             match name {
-                "cluster" => self.read.cluster = self.checked(line, name, written.as_text()),
+                "cluster" => {
+                    let text = written.as_text();
+                    let text = text.and_then(|text| check_name(&text).map(|()| text));
+                    self.read.cluster = self.checked(line, name, text);
+                }
                 "prune" => {
                     let flag = written.as_text().and_then(|text| Form::Flag.parse(&text));
                     self.read.prune = self.checked(line, name, flag) == Some(Value::Flag(true));
