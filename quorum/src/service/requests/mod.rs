@@ -59,7 +59,7 @@ pub(super) use routes::names;
 pub use seat::{Reseat, Taken};
 
 use super::documents::{Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status};
-use routes::{SchemaOf, Undescribed as _};
+use routes::SchemaOf;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -53,16 +53,3 @@ impl<T: JsonSchema> SchemaOf<T> {
         generator.subschema_for::<T>()
     }
 }
-
-/// What stands in for the schema of a type that does not derive one.
-pub(super) trait Undescribed {
-    fn inline(_: &mut SchemaGenerator) -> Schema {
-        Schema::default()
-    }
-
-    fn reference(_: &mut SchemaGenerator) -> Schema {
-        Schema::default()
-    }
-}
-
-impl<T> Undescribed for SchemaOf<T> {}
