@@ -45,6 +45,7 @@ pub use typed::{check_name, possible_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+#[cfg(feature = "cluster")]
 use std::time::Duration;
 
 /// The longest request: a database that is imported.
