@@ -119,7 +119,7 @@ pub(super) fn explain(destination: &str, is_reached: bool, mut failure: Failure)
         let next = format!("ssh {} qctl status", quoted(destination));
         return Failure::new(Exit::NotReady, message, next);
     }
-    if failure.next.starts_with("sudo,") {
+    if failure.next.contains("sudo") {
         let machine = destination.rsplit('@').next().unwrap_or(destination);
         let root = quoted(format!("root@{machine}"));
         failure.next = format!("the same command with --ssh {root}, or with sudo on that machine");

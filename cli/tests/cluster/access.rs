@@ -85,7 +85,7 @@ fn a_token_does_what_its_right_covers_and_nothing_else() {
     assert!(send(&mut to(&boss, "/v1/config")).text.contains("hunter"));
 
     post(to(&anna, "/v1/groups/web/stop"), "{}").with(200);
-    world.hears("b", "(by token:anna@a)");
+    world.hears("b", "token:anna");
     post(to(&anna, "/v1/groups/db/stop"), r#"{"group":"web"}"#).with(403);
     post(to(&anna, "/v1/groups/web/stop"), r#"{"group":"db"}"#).with(200);
     post(to(&anna, "/v1/nodes/a/pause"), "{}").with(403);
