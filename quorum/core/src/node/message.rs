@@ -121,6 +121,26 @@ pub enum Message {
         #[n(1)]
         why: Option<String>,
     },
+    /// The sender has a question for this node's service. Only drivers interpret it.
+    #[n(30)]
+    Question {
+        /// By which the sender recognises the reply.
+        #[n(0)]
+        ticket: u64,
+        /// The question.
+        #[cbor(n(1), with = "minicbor::bytes")]
+        question: Vec<u8>,
+    },
+    /// The reply to a question.
+    #[n(31)]
+    Reply {
+        /// Of the [`Message::Question`].
+        #[n(0)]
+        ticket: u64,
+        /// The reply.
+        #[cbor(n(1), with = "minicbor::bytes")]
+        reply: Vec<u8>,
+    },
     /// The sender is about to give the quorum disks up, and to begin anew on another one.
     #[n(40)]
     GiveUp {

@@ -304,7 +304,9 @@ impl Node {
             | Message::Have { .. }
             | Message::Has { .. }
             | Message::See { .. }
-            | Message::Seen { .. } => {}
+            | Message::Seen { .. }
+            | Message::Question { .. }
+            | Message::Reply { .. } => {}
         }
         self.settle(now);
     }

@@ -14,7 +14,7 @@ impl Board<'_> {
     /// The order that sends it back, if one is due.
     pub(super) fn fail_back(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let open =
-            group.failback.is_open(self.clock.minute) || !self.stands(Guard::FailbackKeepsItsHours);
+            group.may_fail_back(self.clock.weekday(), self.clock.minute) || !self.stands(Guard::FailbackKeepsItsHours);
         let displaced =
             group.displaced.is_some() || !self.stands(Guard::FailbackUndoesTheClusterOnly);
         // On the quorum disk a group would take the disk with it.

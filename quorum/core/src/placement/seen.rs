@@ -70,6 +70,22 @@ pub struct Clock {
     pub minute: u16,
 }
 
+impl Clock {
+    /// The local day of the week, counted from Monday as 0.
+    ///
+    /// The two fields give the offset from UTC only up to a whole day. It is taken to lie between
+    /// -10:00 and +13:59, so the day is off by one in the zones UTC-11 and UTC+14.
+    #[must_use]
+    pub fn weekday(self) -> u8 {
+        const DAY: u64 = 24 * 60;
+        const WEST_MAX: u64 = 10 * 60;
+        // 1 January 1970 was a Thursday; a week is added so that nothing falls below zero.
+        let westmost = self.wall_ms / 60_000 + (3 + 7) * DAY - WEST_MAX;
+        let ahead = (u64::from(self.minute) + DAY - westmost % DAY) % DAY;
+        u8::try_from((westmost + ahead) / DAY % 7).unwrap_or(0)
+    }
+}
+
 /// The groups of which something must have been seen to say how this one stands: itself, and those that it waits for.
 #[must_use]
 pub fn needed_for(views: &Views, group: &str) -> BTreeSet<String> {

@@ -38,6 +38,7 @@ pub const EVENTS: &[(&str, Alert)] = &[
     ("disk-held", Alert::Cluster),
     ("epoch", Alert::Cluster),
     ("gives-way", Alert::Cluster),
+    ("group-failed", Alert::Cluster),
     ("hold", Alert::Cluster),
     ("interface-failed", Alert::Cluster),
     ("interface-up", Alert::Cluster),

@@ -2,6 +2,7 @@
 
 use super::alert::check_choice;
 use super::check_name;
+use super::days::Days;
 use super::group::{Failback, Failure};
 use super::network::Prefix;
 use crate::database::Value;
@@ -39,6 +40,8 @@ pub enum Form {
     Failures,
     /// At most so many bytes.
     Bytes(usize),
+    /// Days of the week, such as `Sat,Sun` or `Mon-Fri`.
+    Days,
 }
 
 /// Who may set a key.
@@ -146,6 +149,7 @@ pub(super) const ALERT: &[Field] = &[
     people("program", Form::Text(256)),
     people("to", Form::Text(256)),
     people("events", Form::Events),
+    people("url_file", Form::Text(256)),
 ];
 
 /// Where the nodes answer over the network: `access/https`.
@@ -170,6 +174,8 @@ pub(super) const GROUP: &[Field] = &[
     people("prefer", Form::Names),
     people("only", Form::Names),
     people("failback", Form::Failback),
+    // A key of its own: earlier versions cannot read a group whose `failback` names days.
+    people("failback_days", Form::Days),
     people("after", Form::Names),
     people("apart", Form::Names),
     people("moves_max", Form::Number(0, 60)),
@@ -304,6 +310,7 @@ impl Form {
                 .map(|_| ())
                 .map_err(|_| "is no position such as 7.1234".into()),
             Self::Failback => text(value)?.parse::<Failback>().map(|_| ()),
+            Self::Days => text(value)?.parse::<Days>().map(|_| ()),
             Self::Prefix => text(value)?.parse::<Prefix>().map(|_| ()),
             Self::Moments => {
                 let moments = list(value)?.iter().all(|text| text.parse::<u64>().is_ok());
@@ -335,6 +342,7 @@ impl Form {
             | Self::Name
             | Self::Position
             | Self::Failback
+            | Self::Days
             | Self::Prefix => Value::from(typed),
             Self::Names | Self::Texts | Self::Events | Self::Moments | Self::Failures => {
                 let parts = typed

@@ -2,7 +2,7 @@
 
 use super::fields::GROUP;
 use super::read::Reader;
-use super::{Cluster, RESOURCES_MAX, Read, Resource, check_name};
+use super::{Cluster, Days, RESOURCES_MAX, Read, Resource, check_name};
 use crate::database::Database;
 use crate::ids::Position;
 use std::collections::BTreeMap;
@@ -24,6 +24,8 @@ pub struct Group {
     pub only: Vec<String>,
     /// When it goes back to a node that it prefers.
     pub failback: Failback,
+    /// The days on which its hours of failback begin.
+    pub failback_days: Days,
     /// The groups that start before it.
     pub after: Vec<String>,
     /// The groups that it keeps away from.
@@ -116,6 +118,7 @@ impl Group {
             prefer: read.list("prefer")?,
             only: read.list("only")?,
             failback: read.parsed("failback")?.unwrap_or_default(),
+            failback_days: read.parsed("failback_days")?.unwrap_or_default(),
             after: read.list("after")?,
             apart: read.list("apart")?,
             moves_max: read.number("moves_max", Self::MOVES_MAX)?,
@@ -140,6 +143,17 @@ impl Group {
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         self.assignment.as_ref().map(|a| a.node.as_str())
+    }
+
+    /// Whether it may fail back in this minute of this day, counted from Monday as 0. Hours that
+    /// pass midnight belong to the day on which they begin.
+    #[must_use]
+    pub const fn may_fail_back(&self, day: u8, minute: u16) -> bool {
+        let day = match self.failback {
+            Failback::Between { from, .. } if minute < from => day % 7 + 6,
+            Failback::Between { .. } | Failback::Always | Failback::Never => day,
+        };
+        self.failback.is_open(minute) && self.failback_days.has(day)
     }
 
     /// Has the cluster moved it away from this node? An earlier version has noted only the first one of several.
