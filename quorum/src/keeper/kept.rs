@@ -38,6 +38,7 @@ pub struct Job {
     cgroup: Option<Cgroup>,
     locks: Vec<OwnedFd>,
     deadline: Option<OwnedFd>,
+    output: Option<OwnedFd>,
 }
 
 impl Job {
@@ -53,6 +54,7 @@ impl Job {
             cgroup: None,
             locks: Vec::new(),
             deadline: None,
+            output: None,
         }
     }
 
@@ -87,6 +89,13 @@ impl Job {
     #[must_use]
     pub fn holding(mut self, locks: Vec<OwnedFd>) -> Self {
         self.locks = locks;
+        self
+    }
+
+    /// Its standard output and standard error go there instead of to ours.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn printing_to(mut self, output: Option<OwnedFd>) -> Self {
+        self.output = output;
         self
     }
 
@@ -164,6 +173,9 @@ impl Kept {
             .env_remove("WATCHDOG_PID")
             .envs(job.environment)
             .process_group(0);
+        if let Some(output) = job.output {
+            keeper.stdout(output.try_clone()?).stderr(output);
+        }
         let mut handed = job.locks;
         handed.push(theirs.into());
         handed.extend(job.deadline);

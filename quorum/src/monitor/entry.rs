@@ -4,6 +4,7 @@ use super::attendant::{Attendant, Tell};
 use super::care::{Care, Wish};
 use super::ear::{Ear, Said};
 use super::group::{Act, Group};
+use super::output::Capture;
 use super::places::{Note, Places};
 use super::protocol::{Refusal, Start, State, Status, instant, nanoseconds};
 use crate::keeper::{AtTheEnd, Fate, Freezing, Job, Kept};
@@ -24,6 +25,8 @@ pub(super) struct Entry {
     pub(super) number: u64,
     /// None for what an earlier monitor has left.
     kept: Option<Kept>,
+    /// What a command prints; workers report for themselves.
+    capture: Option<Capture>,
     freezing: Freezing,
     place: Option<Place>,
     pub(super) ear: Option<Ear>,
@@ -63,7 +66,12 @@ impl Entry {
         let directory = start.directory.unwrap_or_else(|| String::from("/"));
         let name = if is_more { EAR } else { "NOTIFY_SOCKET" };
         let ear_path = ear.as_ref().map(|ear| ear.path().to_owned());
+        let file = start.place.as_ref().filter(|_| !is_more);
+        let file = file.and_then(|place| places.output(&place.group, &place.resource));
+        // Without a pipe or a thread the command prints straight to the monitor's output.
+        let (capture, output) = file.and_then(|file| Capture::start(file).ok()).unzip();
         let job = Job::new(command, until, AtTheEnd::Freeze)
+            .printing_to(output)
             .with(start.environment)
             .with(ear_path.iter().map(|path| (name, path)))
             .begin_in(Some(directory.into()))
@@ -73,7 +81,7 @@ impl Entry {
         let mut entry = Self::new(number, start.assignment, until, start.place, ear, cared)?;
         entry.is_ready = !start.notifies;
         let kept = Kept::start(job, hear).map_err(|error| refused(&error))?;
-        entry.kept = Some(kept);
+        (entry.kept, entry.capture) = (Some(kept), capture);
         Ok(entry)
     }
 
@@ -111,6 +119,7 @@ impl Entry {
             group: Group::new(assignment, until, care),
             number,
             kept: None,
+            capture: None,
             freezing: Freezing::default(),
             place,
             ear,
@@ -148,6 +157,7 @@ impl Entry {
 
     pub(super) fn stop(&mut self, at: Instant, grace: Duration) -> Result<(), Refusal> {
         self.group.stop(at)?;
+        self.expect_end();
         if self.group.state == State::Stopping {
             self.with_keeper(|kept| kept.stop(grace));
         } else {
@@ -167,6 +177,7 @@ impl Entry {
     pub(super) fn kill(&mut self, at: Instant) -> Result<(), Refusal> {
         self.thaw_until = None;
         self.group.kill(at)?;
+        self.expect_end();
         self.with_keeper(Kept::kill);
         Ok(())
     }
@@ -232,6 +243,13 @@ impl Entry {
     pub(super) fn go_on(&mut self) {
         if let Some(until) = self.thaw_until.take() {
             self.with_keeper(|kept| kept.thaw(until));
+        }
+    }
+
+    /// A command that is ended before it was ready has failed to start, so its output is kept.
+    fn expect_end(&self) {
+        if let Some(capture) = self.capture.as_ref().filter(|_| self.is_ready) {
+            capture.expect_end();
         }
     }
 

@@ -32,6 +32,7 @@ mod ear;
 mod entry;
 mod farewell;
 mod group;
+pub(crate) mod output;
 mod places;
 mod program;
 mod protocol;

@@ -129,6 +129,11 @@ impl Places {
         Ear::open(self.ears.join(name))
     }
 
+    /// Where the last output of a resource is kept when it fails.
+    pub(super) fn output(&self, group: &str, resource: &str) -> Option<PathBuf> {
+        super::output::file(&super::output::folder(&self.socket), group, resource)
+    }
+
     /// What earlier monitors have started here, and not seen to its end.
     pub(super) fn left(&self) -> Vec<(String, Note)> {
         let entries = read_dir(&self.groups).into_iter().flatten().flatten();
