@@ -13,8 +13,8 @@ const TRIES_MAX: usize = 3;
 impl Board<'_> {
     /// The order that sends it back, if one is due.
     pub(super) fn fail_back(&self, group: &Group, present: &Assignment) -> Option<Order> {
-        let open =
-            group.may_fail_back(self.clock.weekday(), self.clock.minute) || !self.stands(Guard::FailbackKeepsItsHours);
+        let open = group.may_fail_back(self.clock.weekday(), self.clock.minute)
+            || !self.stands(Guard::FailbackKeepsItsHours);
         let displaced =
             group.displaced.is_some() || !self.stands(Guard::FailbackUndoesTheClusterOnly);
         // On the quorum disk a group would take the disk with it.

@@ -19,12 +19,12 @@ pub struct Check {
 /// One thing that was looked at.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
-    /// `nodes`, `disk`, `times`, `clocks`, `networks`, `versions` or `programs`.
+    /// `nodes`, `disk`, `times`, `clocks`, `networks`, `versions`, `programs` or `alerts`.
     pub about: String,
     /// It is as it should be.
     pub good: bool,
     /// What was found.
     pub text: String,
-    /// What to do about it.
+    /// What to do about it. A good finding that has this is a warning.
     pub next: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Programs that are told what happens.
+//! Programs and URLs that are notified of events.
 //!
 //! ```text
 //!   journal ──thread──► each event ──► the programs that want to hear of it, one after the other
@@ -9,6 +9,12 @@
 //!
 //! A program that hangs is ended, and holds up nothing but later alerts.
 
+mod trial;
+mod webhook;
+
+pub(super) use trial::tested;
+
+use super::failures;
 use crate::host::now;
 use crate::service::events::{Event, Reader};
 use nix::sys::signal::{Signal, killpg};
@@ -18,7 +24,7 @@ use quorum_core::views::{Alert, is_chosen};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
@@ -35,10 +41,15 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The part of this node that tells of a program's failure. It is no event that programs hear of: they would fail again.
 pub(super) const PART: &str = "alert";
 
-/// A program, and what it is told.
+/// The events of an alert that has only a URL and no `events`: people read a chat.
+const EVENTS_OF_A_URL: [&str; 3] = [failures::KIND, "node-lost", "resource-failed"];
+
+/// One alert: a program, a URL, or both.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Agent {
+    name: String,
     program: String,
+    url_file: String,
     to: String,
     events: Option<Vec<String>>,
     parameters: BTreeMap<String, String>,
@@ -59,7 +70,10 @@ pub(super) struct Teller {
     pub(super) node: String,
 }
 
-pub(super) struct Alerts(Arc<Mutex<Known>>);
+pub(super) struct Alerts {
+    known: Arc<Mutex<Known>>,
+    cluster: String,
+}
 
 type Environment = Vec<(&'static str, String)>;
 
@@ -71,11 +85,18 @@ impl Alerts {
         trouble: impl Fn(String) + Send + 'static,
     ) -> io::Result<Self> {
         let known = Arc::default();
-        let of_thread = Arc::downgrade(&known);
+        let (of_thread, cluster) = (Arc::downgrade(&known), teller.cluster.clone());
         thread::Builder::new()
             .name("alerts".into())
             .spawn(move || tell_all(events, &teller, &of_thread, &trouble))?;
-        Ok(Self(known))
+        Ok(Self { known, cluster })
+    }
+
+    fn known(&self) -> Known {
+        self.known
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// The database names these programs now.
@@ -88,7 +109,9 @@ impl Alerts {
                 continue;
             };
             let agent = agents.entry(name).or_default();
+            (*name).clone_into(&mut agent.name);
             match field {
+                ["url_file"] => agent.url_file = text(),
                 ["program"] => agent.program = text(),
                 ["to"] => agent.to = text(),
                 ["events"] => agent.events = value.list().map(<[String]>::to_vec),
@@ -99,11 +122,11 @@ impl Alerts {
             }
         }
         let agents = agents.into_values();
-        let agents = agents.filter(|agent| !agent.program.is_empty());
+        let agents = agents.filter(|agent| !agent.program.is_empty() || !agent.url_file.is_empty());
         let number = |name: &str| database.get(&format!("nodes/{name}/number"))?.number();
         let nodes = database.names_below("nodes");
         let nodes = nodes.filter_map(|name| Some((name.to_owned(), number(name)?)));
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Known {
+        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Known {
             agents: agents.collect(),
             nodes: nodes.collect(),
         };
@@ -131,15 +154,16 @@ fn tell_all(
             "epoch" => gives_orders = true,
             "term-ended" => gives_orders = false,
             "change" if !gives_orders => continue,
+            failures::KIND if !gives_orders && event.details.contains_key(failures::IN_LOG) => {
+                continue;
+            }
             "trouble" if event.of.iter().any(|part| part == PART) => continue,
             _ => {}
         }
         let known = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let environment = environment(&event, teller, &known.nodes);
-        let agents = known.agents.into_iter();
-        for agent in agents.filter(|agent| is_chosen(agent.events.as_deref(), &event.kind)) {
-            if let Err(why) = agent.run(&environment) {
-                trouble(format!("{}: {why}", agent.program));
+        for agent in known.agents.iter().filter(|agent| agent.wants(&event.kind)) {
+            if let Err(why) = agent.send(&event, teller, &known.nodes) {
+                trouble(why);
             }
         }
     }
@@ -211,34 +235,72 @@ fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) ->
 }
 
 impl Agent {
+    fn wants(&self, kind: &str) -> bool {
+        if self.events.is_none() && self.program.is_empty() {
+            return EVENTS_OF_A_URL.contains(&kind);
+        }
+        is_chosen(self.events.as_deref(), kind)
+    }
+
+    /// Runs its program and posts to its URL, whichever it has.
+    fn send(
+        &self,
+        event: &Event,
+        teller: &Teller,
+        nodes: &BTreeMap<String, i64>,
+    ) -> Result<(), String> {
+        let mut ran = Ok(());
+        if !self.program.is_empty() {
+            let result = self.run(&environment(event, teller, nodes));
+            ran = result.map_err(|why| format!("{}: {why}", self.program));
+        }
+        if self.url_file.is_empty() {
+            return ran;
+        }
+        ran.and(webhook::post(
+            &self.url_file,
+            &teller.cluster,
+            &teller.node,
+            event,
+        ))
+    }
+
     /// Runs it, to its end or the end of its time.
     fn run(&self, environment: &Environment) -> Result<(), String> {
         let mut command = Command::new(&self.program);
         command
-            .env_remove("NOTIFY_SOCKET")
             .envs(&self.parameters)
             .env("CRM_alert_recipient", &self.to)
             .envs(environment.iter().map(|(name, value)| (name, value)))
-            .current_dir("/")
             .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .process_group(0);
-        let mut child = command.spawn().map_err(|why| why.to_string())?;
-        let until = now() + RUN_MAX;
-        loop {
-            match child.try_wait().map_err(|why| why.to_string())? {
-                Some(status) if status.success() => return Ok(()),
-                Some(status) => return Err(status.to_string()),
-                None if now() >= until => break,
-                None => thread::sleep(LOOK),
-            }
-        }
-        // Everything that it has started goes with it.
-        let _gone = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
-        let _status = child.wait();
-        Err(format!("it took longer than {RUN_MAX:?}, and was ended"))
+            .stdout(Stdio::null());
+        let status = wait(&mut spawn(&mut command).map_err(|why| why.to_string())?)?;
+        status
+            .success()
+            .then_some(())
+            .ok_or_else(|| status.to_string())
     }
+}
+
+fn spawn(command: &mut Command) -> io::Result<Child> {
+    command.env_remove("NOTIFY_SOCKET").current_dir("/");
+    command.stderr(Stdio::null()).process_group(0).spawn()
+}
+
+/// Waits for its end, and kills it when its time is over.
+fn wait(child: &mut Child) -> Result<ExitStatus, String> {
+    let until = now() + RUN_MAX;
+    loop {
+        match child.try_wait().map_err(|why| why.to_string())? {
+            Some(status) => return Ok(status),
+            None if now() >= until => break,
+            None => thread::sleep(LOOK),
+        }
+    }
+    // Everything that it has started goes with it.
+    let _gone = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
+    let _status = child.wait();
+    Err(format!("it took longer than {RUN_MAX:?}, and was ended"))
 }
 
 #[cfg(test)]

@@ -69,7 +69,10 @@ impl Service {
             return Err(problem);
         }
         // Of a group that does not run only what nobody else can tell matters: it may get the rest later.
-        prospects.retain(|one| one.is_known_there() || self.runs(one.group()));
+        let is_new = matches!(verb, Verb::CreateGroup { .. });
+        prospects.retain(|one| {
+            one.is_known_there() || self.runs(one.group()) || is_new && one.is_command()
+        });
         let units = units::named_by(verb, views);
         let only = match verb {
             Verb::CreateGroup { settings, .. } => only_in(settings),
@@ -216,7 +219,11 @@ impl Service {
             });
             match refusal {
                 Some(problem) => ask.reply.fail(problem),
-                None => self.make(ask, verb, goal, leaves_boot(&units)),
+                None => {
+                    let mut remarks = leaves_boot(&units);
+                    remarks.extend(prospects::missing_somewhere(&told));
+                    self.make(ask, verb, goal, remarks);
+                }
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 impl Service {
     /// What finds them out, on any thread.
-    pub(super) fn metrics(&self, now: Now) -> impl FnOnce() -> Metrics + Send + 'static {
+    pub(super) fn metrics(&self, now: Now) -> impl FnOnce() -> Metrics + Send + use<> {
         let (node, seat, troubles) = (
             self.node.picture(),
             self.seat.clone(),

@@ -14,14 +14,17 @@ mod access;
 mod adoption;
 mod alerts;
 mod beforehand;
+mod canvass;
 mod changes;
 mod check;
 mod clock;
 mod company;
 mod configuring;
+mod destroy;
 mod disks;
 mod dry_run;
 mod duplicates;
+mod failures;
 mod fitness;
 mod followed;
 mod held;
@@ -37,15 +40,18 @@ mod moving;
 mod network;
 mod networks;
 mod opening;
+mod output;
 mod parts;
 mod people;
 mod prospects;
 mod pulse;
 mod refusals;
 mod repeated;
+mod report;
 mod rights;
 mod seat;
 mod secrets;
+mod sentences;
 mod telling;
 mod units;
 mod view;
@@ -132,6 +138,8 @@ enum Letter {
     Facts(pulse::Facts),
     /// Which services of systemd this node has: for that node, and its question.
     Had(NodeNumber, u64, Had),
+    /// This node's reply to a question is ready.
+    Replies(canvass::Asker, Vec<u8>),
     Stop,
 }
 
@@ -189,6 +197,9 @@ pub struct Service {
     seat_trouble: Repeated,
 
     // How this run of the service ends.
+    canvass: canvass::Canvass,
+    /// The cluster is being destroyed.
+    ending: Option<destroy::Ending>,
     /// This machine belongs to no cluster from its end on.
     forgets: bool,
     /// What its next life begins with, if that is another seat.
@@ -239,6 +250,7 @@ impl Service {
             self.carry_out();
             self.answer_people();
             self.finish_surveys();
+            self.finish_canvass();
             self.finish_sights();
             self.mind_giving_up();
             self.go_on_with_changes();
@@ -325,7 +337,10 @@ impl Service {
         match letter {
             Letter::Beat(event) => self.beat(event),
             Letter::Record(event) => self.record(event),
-            Letter::Disk(slot, news, ownership) => self.disk_news(slot, *news, ownership),
+            Letter::Disk(slot, news, ownership) => {
+                self.note_release(slot, &news);
+                self.disk_news(slot, *news, ownership);
+            }
             Letter::DiskFound(slot, place, found) => self.disk_found(slot, &place, found),
             Letter::DiskSeen(whom, ticket, why) => self.disk_seen(whom, ticket, why),
             Letter::QuorumDisk { asked, answers } => self.quorum_disk_asked(asked, answers),
@@ -341,7 +356,12 @@ impl Service {
                     self.resources.fitness.has_failed(&unit.group);
                 }
                 let has_files = self.has_files(news.group());
+                let group = news.group().to_owned();
+                let had_failed = self.failure_here(&group).is_some();
                 self.node.news(clock(), news);
+                if let Some(failure) = self.failure_here(&group).filter(|_| !had_failed) {
+                    self.journal.tell(failure);
+                }
                 if has_files {
                     self.follow_files();
                 }
@@ -364,6 +384,7 @@ impl Service {
             Letter::Looked(look) => self.looked(*look),
             Letter::Facts(facts) => self.send_facts(&facts),
             Letter::Had(for_whom, ticket, had) => self.has_looked(for_whom, ticket, had),
+            Letter::Replies(asker, reply) => self.reply(asker, reply),
             Letter::Stop => self.asked_to_stop = true,
         }
     }
@@ -418,6 +439,7 @@ impl Service {
                 for record in records {
                     self.stored.writer.follow(record, copy.database());
                     concerns_cluster |= record.transaction().concerns_cluster();
+                    output::forget_deleted(&self.canvass.places, record.transaction());
                 }
             }
             None => {

@@ -74,6 +74,10 @@ impl Service {
                 }) => self.take_facts(from, &look),
                 Ok(Message::Look { ticket }) => self.look_here(from, ticket),
                 Ok(Message::Looked { ticket, look }) => self.look_came(from, ticket, &look),
+                Ok(Message::Question { ticket, question }) => {
+                    self.question_came(from, ticket, &question);
+                }
+                Ok(Message::Reply { ticket, reply }) => self.reply_came(from, ticket, reply),
                 Ok(Message::Have {
                     ticket,
                     units,

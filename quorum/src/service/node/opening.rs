@@ -248,6 +248,8 @@ impl Service {
             started: clock.at,
             moving: BTreeMap::new(),
             state: places.state.clone(),
+            canvass: super::canvass::Canvass::new(places),
+            ending: None,
             forgets: false,
             next_seat: None,
             is_moved: Seat::is_moved(&places.state),

@@ -164,6 +164,7 @@ impl Service {
             return ask.reply.fail(problem);
         }
         match ask.verb {
+            Method::Get | Method::Post if super::canvass::is_for_canvass(&ask) => self.canvass(ask),
             Method::Get => self.look(ask),
             Method::Post if !ask.may_change() => ask.reply.fail(only_root()),
             Method::Post if dry_run::is_asked(&ask) => self.change(dry_run::unwrapped(ask)),

@@ -162,6 +162,10 @@ impl Prospect {
         &self.group
     }
 
+    pub(super) fn is_command(&self) -> bool {
+        self.kind == COMMAND
+    }
+
     /// Does another one do its work from now on, as everybody can tell? What did so before runs on, with other parameters, too.
     pub(super) fn hands_on(&self) -> Option<Problem> {
         let handed_on = self.newly(by_settings)?;
@@ -310,6 +314,16 @@ pub(super) fn missing(told: &Told) -> Option<Problem> {
             &why,
             "mend that, and the same command again; nothing has changed",
         )
+    })
+}
+
+/// A remark for each node that could not run a resource.
+pub(super) fn missing_somewhere(told: &Told) -> impl Iterator<Item = String> {
+    told.iter().flat_map(|(node, all)| {
+        all.iter().filter_map(move |one| {
+            let why = one.missing.as_ref()?;
+            Some(format!("{node} cannot run {}: {why}", one.name))
+        })
     })
 }
 

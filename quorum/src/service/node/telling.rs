@@ -1,13 +1,13 @@
 //! What the journal tells of a node's events, for people.
 
-use super::Service;
+use super::{Service, failures, sentences};
 use crate::host::now;
 use crate::service::events::{Happening, time_text};
 use crate::service::store::StoreNotice;
 use quorum_core::arbitration::Event as DiskEvent;
-use quorum_core::database::{Effect, What};
+use quorum_core::database::{Effect, Transaction, What};
 use quorum_core::ids::{NodeNumber, Position};
-use quorum_core::membership::{MembershipEvent, Suspicion};
+use quorum_core::membership::{MembershipEvent, Stage, Suspicion};
 use quorum_core::node::{Event, Node};
 use quorum_core::resource::{News, State, Unit};
 use quorum_core::update::{Aside, Contradiction, Copy, Found, Unlike};
@@ -45,7 +45,7 @@ impl Service {
     }
 }
 
-fn happening(kind: &'static str, of: &[&str], text: String) -> Happening {
+pub(super) fn happening(kind: &'static str, of: &[&str], text: String) -> Happening {
     Happening {
         kind,
         of: of.iter().map(|name| (*name).to_owned()).collect(),
@@ -263,7 +263,20 @@ pub(super) fn of_node(event: &Event, node: &Node) -> Option<Happening> {
 
 fn of_membership(event: &MembershipEvent, name: impl Fn(NodeNumber) -> String) -> Happening {
     match event {
-        MembershipEvent::Regroup(stage) => happening("regroup", &[], format!("regroup: {stage}")),
+        MembershipEvent::Regroup(stage) => {
+            let text = match stage {
+                Stage::Suspect => "the nodes regroup, because the owner is suspected",
+                Stage::Contend => "this node contends for the quorum disk",
+                Stage::Gather => "a new owner gathers the nodes and reads the log",
+                Stage::Settle => "the owner waits until every node is a member or has stopped",
+                Stage::Stable => "the membership is stable",
+            };
+            let mut regroup = happening("regroup", &[], text.to_owned());
+            regroup
+                .details
+                .insert("stage".into(), stage.to_string().into());
+            regroup
+        }
         MembershipEvent::Suspected { owner, why } => {
             let owner = owner.map_or_else(|| "the owner".to_owned(), name);
             let text = match why {
@@ -335,39 +348,56 @@ pub(super) fn contradiction(found: &Contradiction, node: &str) -> String {
 /// and nobody would find a lost node among them.
 pub(super) fn of_records(copy: &Copy, after: Position, wall_ms: u64) -> Vec<Happening> {
     let records = copy.records_after(after).into_iter().flatten();
-    let told = records.filter_map(|record| {
+    let mut events = Vec::new();
+    for record in records {
         let transaction = record.transaction();
-        if !transaction.concerns_cluster() {
-            return None;
+        if let What::Change(effects) = &transaction.what
+            && transaction.concerns_cluster()
+        {
+            events.extend(of_change(transaction, effects, wall_ms));
+            let failed = |effect| failures::of_effect(transaction, effect);
+            events.extend(effects.iter().filter_map(failed));
         }
-        let What::Change(effects) = &transaction.what else {
-            return None;
-        };
-        let first = effects.first()?;
-        if transaction.who == quorum_core::views::DiskSet::ORDERED_BY {
-            return Some(quorum_disk(transaction.reason.clone()));
-        }
-        if let Some(text) = of_hold(first) {
-            let text = format!("{text} (by {})", transaction.who);
-            return Some(happening("hold", &["cluster"], text));
-        }
-        let (Effect::Set(key, _) | Effect::Delete(key)) = first;
-        let mut names = key.names();
-        let (what, name) = (names.next()?, names.next().unwrap_or_default());
-        let reason = if transaction.reason.is_empty() {
-            in_words(effects)
-        } else {
-            transaction.reason.clone()
-        };
-        let mut text = format!("{what} {name}: {reason} (by {})", transaction.who);
-        // A node that was away hears late what the others have done.
-        if wall_ms.abs_diff(transaction.at_ms) >= LATE_MS {
-            text += &format!(", which was at {}", time_text(transaction.at_ms));
-        }
-        Some(happening("change", &[name], text))
-    });
-    told.collect()
+    }
+    events
 }
+
+fn of_change(transaction: &Transaction, effects: &[Effect], wall_ms: u64) -> Option<Happening> {
+    let Transaction { who, reason, .. } = transaction;
+    let first = effects.first()?;
+    if who == quorum_core::views::DiskSet::ORDERED_BY {
+        return Some(quorum_disk(reason.clone()));
+    }
+    if let Some(text) = of_hold(first) {
+        let text = format!("{text} (by {who})");
+        return Some(happening("hold", &["cluster"], text));
+    }
+    let mut of: Vec<&str> = Vec::new();
+    for Effect::Set(key, _) | Effect::Delete(key) in effects {
+        let name = key.names().nth(1).unwrap_or_default();
+        if of.len() < OBJECTS_MAX && !of.contains(&name) {
+            of.push(name);
+        }
+    }
+    let mut text = sentences::of_change(who, reason, effects);
+    // A node that was away hears late what the others have done.
+    if wall_ms.abs_diff(transaction.at_ms) >= LATE_MS {
+        text += &format!(", which was at {}", time_text(transaction.at_ms));
+    }
+    let mut change = happening("change", &of, text);
+    change.details.insert("by".into(), who.as_str().into());
+    Some(change)
+}
+
+/// The last event of a cluster.
+pub(super) fn destroyed(who: &str) -> Happening {
+    let (user, node) = who.rsplit_once('@').unwrap_or((who, "this node"));
+    let text = format!("{user} destroyed the cluster (from {node})");
+    happening("change", &["cluster"], text)
+}
+
+/// An event names at most this many of the objects that one change affects.
+const OBJECTS_MAX: usize = 64;
 
 /// What people hear when the whole cluster is held, or is so no more.
 fn of_hold(effect: &Effect) -> Option<String> {
@@ -389,50 +419,3 @@ fn of_hold(effect: &Effect) -> Option<String> {
 
 /// Of what is heard so late people are told when it was.
 const LATE_MS: u64 = 10_000;
-
-/// So much of a change is told.
-const SETTINGS_TOLD: usize = 4;
-
-/// What people have changed of an object. Parameters may be long, or secret: their resource is named, and no more.
-fn in_words(effects: &[Effect]) -> String {
-    let mut told: Vec<String> = Vec::new();
-    for effect in effects {
-        let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
-        let mut names = key.names().skip(2);
-        let word = match (names.next(), names.next(), effect) {
-            (Some("resources"), Some(resource), _) => format!("resource {resource}"),
-            (Some("parameters"), Some(_), _) => "parameters".to_owned(),
-            (Some(name), None, Effect::Set(_, value)) => format!("{name} = {value}"),
-            (Some(name), _, _) => format!("no {name}"),
-            (None, _, Effect::Delete(_)) => "deleted".to_owned(),
-            (None, _, Effect::Set(..)) => "changed".to_owned(),
-        };
-        if !told.contains(&word) {
-            told.push(word);
-        }
-    }
-    if told.len() > SETTINGS_TOLD {
-        told.truncate(SETTINGS_TOLD);
-        told.push("and more".to_owned());
-    }
-    told.join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::in_words;
-    use quorum_core::database::Effect;
-
-    #[test]
-    fn a_change_tells_settings_and_no_parameter() {
-        let set = |key: &str, value: &str| Effect::Set(key.parse().expect("a key"), value.into());
-        let secret = "groups/db/resources/server/parameters/password";
-        let told = in_words(&[set("groups/db/prefer", "b"), set(secret, "x")]);
-        assert_eq!(told, "prefer = b, resource server");
-        let gone = |key: &str| Effect::Delete(key.parse().expect("a key"));
-        assert_eq!(in_words(&[gone("groups/db/only")]), "no only");
-        assert_eq!(in_words(&[gone("groups/db")]), "deleted");
-        let alert = set("alerts/mail/parameters/password", "x");
-        assert_eq!(in_words(&[alert]), "parameters");
-    }
-}

@@ -21,6 +21,7 @@ mod rights;
 mod routes;
 #[cfg(feature = "cluster")]
 mod seat;
+mod support;
 
 pub use access::{
     Access, Caller, CloseAccess, GetAccess, GetDescription, Grant, GrantAccess, Listening, LogIn,
@@ -57,6 +58,10 @@ pub(super) use routes::field;
 pub(super) use routes::names;
 #[cfg(feature = "cluster")]
 pub use seat::{Reseat, Taken};
+pub use support::{
+    AlertTest, DestroyCluster, Destruction, FailedOutput, GetOutput, GetReport, SupportReport,
+    TestAlerts,
+};
 
 use super::documents::{Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status};
 use routes::SchemaOf;
@@ -171,6 +176,11 @@ requests! {
     Post   "/nodes/{node}/leave"                  LeaveNode        => Changed;
     Post   "/nodes/{node}/evict"                  EvictNode        => Changed;
     Post   "/nodes/{node}/clear"                  ClearNode        => Changed;
+
+    Get    "/output"                              GetOutput        => Vec<FailedOutput>;
+    Get    "/report"                              GetReport        => SupportReport;
+    Post   "/alerts/test"                         TestAlerts       => Vec<AlertTest>;
+    Post   "/cluster/destroy"                     DestroyCluster   => Destruction;
 
     Post   "/networks/{network}/add"              AddNetwork       => Changed;
     Post   "/networks/{network}/set"              SetNetwork       => Changed;

@@ -72,7 +72,7 @@ impl Compared<'_> {
                 .map(|Trouble(text, next)| finding(false, text, Some(next)))
                 .collect()
         });
-        parts.flatten().collect()
+        parts.flatten().chain(self.warnings()).collect()
     }
 
     fn looks(&self) -> impl Iterator<Item = (&String, &Look)> {

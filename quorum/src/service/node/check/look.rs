@@ -47,6 +47,10 @@ pub(in crate::service::node) struct Look {
     pub(super) silent: Vec<(u8, SocketAddr)>,
     /// Programs of groups that are not there.
     pub(super) missing: BTreeSet<String>,
+    /// What is wrong with alerts on this node, by their names.
+    pub(super) alerts: BTreeMap<String, String>,
+    /// Its addresses, by the prefixes of their networks.
+    pub(super) networks: BTreeMap<String, std::net::IpAddr>,
 }
 
 /// What is looked at.

@@ -5,6 +5,7 @@
 
 mod findings;
 mod look;
+mod warnings;
 
 pub use crate::service::documents::{Check, Finding};
 pub(super) use look::Look;
@@ -107,9 +108,12 @@ impl Service {
             disks: (disks.cloned().collect(), self.finder()),
         };
         let to = self.letters.clone();
+        let alerts = self.alerts.inspect();
         let look = move || {
+            let mut look = task.look();
+            (look.alerts, look.networks) = (alerts(), warnings::own_networks());
             // Whoever has ended wants no answer.
-            let _ended = to.send(Letter::Looked(Box::new(task.look())));
+            let _ended = to.send(Letter::Looked(Box::new(look)));
         };
         let thread = std::thread::Builder::new().name("look".into()).spawn(look);
         if thread.is_err() {

@@ -5,6 +5,7 @@
 //! | this one | passes on orders and news; keeps the seat at a disk that counts |
 //! | `slots` | the threads of each disk |
 //! | `finder` | how this host names a disk |
+//! | `release` | gives every disk back when the cluster is destroyed |
 //! | `reports` | what the journal gets |
 //! | `set` | what `status`, `plan` and `cluster check` say of a set of disks |
 //! | `alone` | does without the disk, by an operator's word |
@@ -14,6 +15,7 @@
 mod alone;
 mod finder;
 mod giving_up;
+mod release;
 mod reports;
 mod set;
 mod sight;
@@ -128,6 +130,8 @@ impl Service {
             });
             match output? {
                 Output::Node(output) => return Some(output),
+                // The cluster is being destroyed: nothing is contended for or written any more.
+                _ if self.ending.is_some() => {}
                 Output::Find(slot, place) => self.look_for(slot, place),
                 Output::AtSeat(slot) => {
                     if let Err(why) = self.open_slot(slot, self.own_disk(), None) {

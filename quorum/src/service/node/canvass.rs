@@ -1,0 +1,186 @@
+//! Questions that an operator's request puts to the services of other nodes.
+//!
+//! ```text
+//!   a request ──► a question to each member ──► each answers on a thread of its own ──► replies ──► one answer
+//! ```
+//!
+//! Questions and replies are JSON. A node that does not know a question does not reply, and counts
+//! as silent.
+
+use super::inquiries::{Inquiries, Outcome};
+use super::{Letter, Places, Service};
+use crate::service::admin::{Ask, Problem};
+use crate::service::requests::{DestroyCluster, GetOutput, GetReport, TestAlerts};
+use quorum_core::change::code;
+use quorum_core::ids::NodeNumber;
+use quorum_core::node::Message;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// What one service asks another.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "question", rename_all = "kebab-case")]
+pub(super) enum Question {
+    /// What did failed commands print?
+    Output { group: Option<String> },
+    /// Its part of a report for support.
+    Report,
+    /// Send a test event through alerts.
+    TestAlerts { alert: Option<String>, by: String },
+    /// Does anything keep it from ending? `stopped`: the groups must have stopped already.
+    MayEnd { stopped: bool },
+    /// Release the disk and forget the cluster.
+    End { by: String },
+}
+
+/// Where a reply goes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Asker {
+    pub(super) node: NodeNumber,
+    ticket: u64,
+}
+
+/// The questions that are open.
+pub(super) struct Canvass {
+    open: Inquiries<Vec<u8>>,
+    pub(super) places: Places,
+}
+
+impl Canvass {
+    pub(super) fn new(places: &Places) -> Self {
+        Self {
+            open: Inquiries::default(),
+            places: places.clone(),
+        }
+    }
+}
+
+/// What the nodes have replied, by their names. It is not parsed yet, because it may be large.
+pub(super) struct Replies {
+    pub(super) by_node: BTreeMap<String, Vec<u8>>,
+    /// Those that were asked and have not replied in time.
+    pub(super) silent: Vec<String>,
+}
+
+/// Is it a request that is answered here?
+pub(super) fn is_for_canvass(ask: &Ask) -> bool {
+    ask.is::<GetOutput>()
+        || ask.is::<GetReport>()
+        || ask.is::<TestAlerts>()
+        || ask.is::<DestroyCluster>()
+}
+
+impl Service {
+    /// Begins to answer such a request.
+    pub(super) fn canvass(&mut self, ask: Ask) {
+        if !ask.who.is_operator() {
+            let (what, next) = ("only root may ask for this", "sudo, and the same command");
+            ask.reply.fail(Problem::new(code::REFUSED, what, next));
+        } else if ask.is::<GetOutput>() {
+            ask.with(|ask, wish| self.gather_output(ask, wish));
+        } else if ask.is::<GetReport>() {
+            self.gather_report(ask);
+        } else if ask.is::<TestAlerts>() {
+            ask.with(|ask, wish| self.test_alerts(ask, wish));
+        } else {
+            ask.with(|ask, wish| self.destroy(ask, &wish));
+        }
+    }
+
+    /// Asks this node and these others.
+    pub(super) fn put_question(
+        &mut self,
+        ask: Ask,
+        others: &BTreeSet<NodeNumber>,
+        question: Question,
+        within: Duration,
+    ) {
+        let node = self.me;
+        let others: Vec<NodeNumber> = others.iter().copied().filter(|one| *one != node).collect();
+        let all = others.iter().copied().chain([node]).collect();
+        let ticket = self.canvass.open.begin(ask, within, all);
+        let message = Message::Question {
+            ticket,
+            question: serde_json::to_vec(&question).unwrap_or_default(),
+        };
+        self.send(&others, &message);
+        self.answer_question(Asker { node, ticket }, question);
+    }
+
+    /// Another node asks.
+    pub(super) fn question_came(&mut self, node: NodeNumber, ticket: u64, question: &[u8]) {
+        if let Ok(question) = serde_json::from_slice(question) {
+            self.answer_question(Asker { node, ticket }, question);
+        }
+    }
+
+    fn answer_question(&mut self, asker: Asker, question: Question) {
+        match question {
+            Question::Output { group } => self.reply_later(asker, self.own_output(group)),
+            Question::Report => self.reply_later(asker, self.own_report()),
+            Question::TestAlerts { alert, by } => {
+                self.reply_later(asker, self.alerts.test(alert, self.name_of(self.me), by));
+            }
+            Question::MayEnd { stopped } => {
+                let obstacle = self.obstacle_to_end(stopped);
+                self.reply_now(asker, &obstacle);
+            }
+            Question::End { by } => self.begin_to_end(asker, &by),
+        }
+    }
+
+    fn reply_later<T: Serialize>(&self, asker: Asker, find: impl FnOnce() -> T + Send + 'static) {
+        let letters = self.letters.clone();
+        let work = move || {
+            let reply = serde_json::to_vec(&find()).unwrap_or_default();
+            // A service that has ended needs no reply.
+            let _ended = letters.send(Letter::Replies(asker, reply));
+        };
+        // Without a thread this node counts as silent.
+        let _begun = std::thread::Builder::new().name("reply".into()).spawn(work);
+    }
+
+    pub(super) fn reply_now(&mut self, asker: Asker, reply: &impl Serialize) {
+        self.reply(asker, serde_json::to_vec(reply).unwrap_or_default());
+    }
+
+    /// Sends this node's reply.
+    pub(super) fn reply(&mut self, Asker { node, ticket }: Asker, reply: Vec<u8>) {
+        if node == self.me {
+            self.reply_came(node, ticket, reply);
+        } else {
+            self.send(&[node], &Message::Reply { ticket, reply });
+        }
+    }
+
+    pub(super) fn reply_came(&mut self, from: NodeNumber, ticket: u64, reply: Vec<u8>) {
+        self.canvass.open.came(from, ticket, reply);
+    }
+
+    /// Answers the requests for which every node has replied, or no time is left.
+    pub(super) fn finish_canvass(&mut self) {
+        for outcome in self.canvass.open.over() {
+            let Outcome {
+                ask,
+                answers,
+                silent,
+            } = outcome;
+            let named = |(node, reply)| (self.name_of(node), reply);
+            let replies = Replies {
+                by_node: answers.into_iter().map(named).collect(),
+                silent: silent.into_iter().map(|node| self.name_of(node)).collect(),
+            };
+            if ask.is::<GetOutput>() {
+                ask.reply.look(move || super::output::newest(&replies));
+            } else if ask.is::<GetReport>() {
+                ask.reply.look(self.support_report(replies));
+            } else if ask.is::<TestAlerts>() {
+                ask.reply.look(move || super::alerts::tested(&replies));
+            } else {
+                self.go_on_destroying(ask, &replies);
+            }
+        }
+        self.go_on_ending();
+    }
+}

@@ -1,0 +1,265 @@
+//! The end of a cluster.
+//!
+//! ```text
+//!   "may you end?" to every node ──all may──► "end": each stops contending, the owner releases the disk
+//!        ──► each replies, renames what it knew, and exits; the node that was asked does so last
+//! ```
+//!
+//! Invariants:
+//! * no node ends unless every node is online and has said that it may;
+//! * a node ends only while the cluster is stopped and nothing of a group runs on it, so a node that
+//!   misses the second step is left with a stopped cluster.
+
+use super::canvass::{Asker, Question, Replies};
+use super::{Service, telling};
+use crate::host::now;
+use crate::service::admin::{Ask, Outcome, Problem};
+use crate::service::requests::{DestroyCluster, Destruction};
+use quorum_core::Instant;
+use quorum_core::arbitration::{Event, Stopped};
+use quorum_core::change::code;
+use quorum_core::ids::Position;
+use quorum_core::membership::Role;
+use quorum_core::resource::GroupStage;
+use quorum_core::tenancy::custody::{News, Slot};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const CONSENT_MAX: Duration = Duration::from_secs(5);
+
+/// A disk that has not been released by then does not respond.
+const RELEASE_MAX: Duration = Duration::from_secs(20);
+
+/// The node that was asked waits this much longer for replies, and again for the others to exit.
+const OTHERS_MAX: Duration = Duration::from_secs(10);
+
+/// A service stays this long after its last message, so that the message is delivered.
+const LINGER: Duration = Duration::from_millis(500);
+
+/// The exit code of a change that has taken effect only in part.
+const IN_PART: u8 = 36;
+
+/// This node's way out of a cluster that is being destroyed.
+pub(super) struct Ending {
+    /// It waits for the disk, and then replies to this node.
+    asker: Option<Asker>,
+    /// The disks that this node held, and whose release has no outcome yet.
+    held: BTreeSet<Slot>,
+    /// Every release so far was confirmed by a read.
+    is_clean: bool,
+    /// On the node that was asked: the answer, which waits until the others have exited.
+    answer: Option<(Ask, Result<Destruction, Problem>)>,
+    /// The end of the present wait.
+    until: Instant,
+    exit_at: Option<Instant>,
+}
+
+impl Service {
+    pub(super) fn destroy(&mut self, ask: Ask, wish: &DestroyCluster) {
+        if let Some(problem) = self
+            .obstacle_to_end(wish.yes)
+            .or_else(|| self.absent_node())
+        {
+            return ask.reply.fail(problem);
+        }
+        let question = Question::MayEnd { stopped: wish.yes };
+        self.put_question(ask, &self.members(), question, CONSENT_MAX);
+    }
+
+    /// A node that is off would start the groups again when it returns.
+    fn absent_node(&self) -> Option<Problem> {
+        let members = self.members();
+        let mut nodes = self.node.views().nodes.values();
+        let absent = nodes.find(|node| {
+            !node.evicted && node.number != self.me && !members.contains(&node.number)
+        });
+        let name = &absent?.name;
+        Some(Problem::new(
+            code::REFUSED,
+            format!("{name} is not online, and would carry the cluster on when it returns"),
+            format!(
+                "start {name}, or on it: qctl cluster start. If it is gone for good: qctl node evict {name} --yes"
+            ),
+        ))
+    }
+
+    /// What keeps this node from ending. `stopped`: the groups must have stopped already.
+    pub(super) fn obstacle_to_end(&self, stopped: bool) -> Option<Problem> {
+        let (views, name) = (self.node.views(), self.name_of(self.me));
+        let refuse = |what: String, next: &str| Some(Problem::new(code::REFUSED, what, next));
+        if self.ending.is_some() {
+            return refuse(format!("{name} is ending already"), "qctl status");
+        }
+        if self.node.has_left() {
+            return Some(self.left());
+        }
+        let has_owner = matches!(
+            self.node.role(now()),
+            Role::Owner { .. } | Role::Member { .. }
+        );
+        if !has_owner || self.seat.without_disk {
+            let what = format!("{name} knows no owner of the quorum disk that could release it");
+            return refuse(what, "qctl status");
+        }
+        if views.cluster.held_until_ms.is_some() {
+            return refuse("the cluster is held".into(), "qctl cluster unhold");
+        }
+        if let Some(held) = views.groups.values().find(|group| group.held) {
+            let what = format!("{} is held, so the cluster does not stop it", held.name);
+            return refuse(what, &format!("qctl group unhold {}", held.name));
+        }
+        if !stopped {
+            return None;
+        }
+        if !views.cluster.stopped {
+            return refuse("the cluster is not stopped".into(), "qctl cluster stop");
+        }
+        let own = self.node.states().get(&self.me);
+        let mut groups = own.into_iter().flat_map(|state| &state.groups);
+        let (group, _) = groups.find(|(_, report)| {
+            report.stage != GroupStage::Stopped && report.assignment != Position::START
+        })?;
+        let what = format!("{group} has not stopped on {name}");
+        refuse(what, &format!("qctl why {group}"))
+    }
+
+    /// The nodes have replied to one of the two steps.
+    pub(super) fn go_on_destroying(&mut self, ask: Ask, replies: &Replies) {
+        let is_second_step =
+            |one: &Ending| one.asker.is_none() && one.answer.is_none() && one.exit_at.is_none();
+        if self.ending.as_ref().is_some_and(is_second_step) {
+            let outcome = self.unfinished(replies);
+            let outcome = outcome.map_or_else(|| Ok(self.destruction(true)), Err);
+            if let Some(ending) = &mut self.ending {
+                (ending.answer, ending.until) = (Some((ask, outcome)), now() + OTHERS_MAX);
+            }
+        } else if let Some(problem) = objection(replies).or_else(|| self.absent_node()) {
+            ask.reply.fail(problem);
+        } else if !ask.read().is_ok_and(|wish: DestroyCluster| wish.yes) {
+            ask.reply.answer(self.destruction(false));
+        } else if let Some(problem) = self.obstacle_to_end(true) {
+            ask.reply.fail(problem);
+        } else {
+            let question = Question::End {
+                by: ask.who.name.clone(),
+            };
+            self.put_question(ask, &self.members(), question, RELEASE_MAX + OTHERS_MAX);
+        }
+    }
+
+    fn destruction(&self, done: bool) -> Destruction {
+        let views = self.node.views();
+        let nodes = views.nodes.values().filter(|node| !node.evicted);
+        Destruction {
+            cluster: self.seat.name.clone(),
+            done,
+            nodes: nodes.map(|node| node.name.clone()).collect(),
+            groups: views.groups.keys().cloned().collect(),
+            disk: self.seat.disk.clone(),
+        }
+    }
+
+    /// What is left to do after the second step.
+    fn unfinished(&self, replies: &Replies) -> Option<Problem> {
+        let said = |reply: &[u8]| serde_json::from_slice::<bool>(reply).ok();
+        let with = |what: Option<bool>| {
+            let mut all = replies.by_node.iter();
+            all.find_map(|(node, reply)| (said(reply) == what).then_some(node))
+        };
+        let (message, next) = if let Some(node) = replies.silent.first().or_else(|| with(None)) {
+            (
+                format!(
+                    "the cluster has ended here, but {node} has not confirmed that it ends too"
+                ),
+                format!(
+                    "on {node}: qctl status. If it still belongs to the cluster, evict the other nodes there, then: qctl cluster destroy --yes"
+                ),
+            )
+        } else {
+            let node = with(Some(false))?;
+            (
+                format!(
+                    "the cluster has ended, but the quorum disk may still hold a key of {node}"
+                ),
+                format!(
+                    "qctl disk show {}   (to remove keys: qctl disk pr clear --help)",
+                    self.seat.disk
+                ),
+            )
+        };
+        Some(Problem {
+            code: IN_PART,
+            outcome: Outcome::Done,
+            message,
+            next,
+        })
+    }
+
+    /// From now on this node ignores what its core orders for the disk and the log.
+    pub(super) fn begin_to_end(&mut self, asker: Asker, by: &str) {
+        // The owner may have released the disk a moment before this message came.
+        let may_end = self.ending.is_none() && self.node.views().cluster.stopped;
+        if !may_end {
+            return self.reply_now(asker, &None::<bool>);
+        }
+        self.journal.tell(telling::destroyed(by));
+        self.ending = Some(Ending {
+            asker: Some(asker),
+            held: self.disks.release_all(),
+            is_clean: true,
+            answer: None,
+            until: now() + RELEASE_MAX,
+            exit_at: None,
+        });
+    }
+
+    /// Notes how the owner's term has ended.
+    pub(super) fn note_release(&mut self, slot: Slot, news: &News) {
+        if let (Some(ending), News::Event(Event::Stopped(how))) = (&mut self.ending, news)
+            && ending.held.remove(&slot)
+        {
+            ending.is_clean &= matches!(how, Stopped::Released { confirmed: true });
+        }
+    }
+
+    /// Takes the next step of an ending that has begun.
+    pub(super) fn go_on_ending(&mut self) {
+        let Some(mut ending) = self.ending.take() else {
+            return;
+        };
+        let at = now();
+        let is_late = at >= ending.until;
+        let is_off_disk = ending.held.is_empty() && self.disks.are_idle();
+        if let Some(asker) = ending.asker.take_if(|_| is_off_disk || is_late) {
+            self.reply_now(asker, &(is_off_disk && ending.is_clean));
+            ending.exit_at = (asker.node != self.me).then_some(at + LINGER);
+        }
+        let is_last = !self.node.others().any(|other| other.heard);
+        if let Some((ask, outcome)) = ending.answer.take_if(|_| is_last || is_late) {
+            match outcome {
+                Ok(destruction) => ask.reply.answer(destruction),
+                Err(problem) => ask.reply.fail(problem),
+            }
+            ending.exit_at = Some(at + LINGER);
+        }
+        // If the request was given up while this node still waited for its disk, no answer is due.
+        let is_abandoned = ending.answer.is_none() && at >= ending.until + OTHERS_MAX * 2;
+        if is_abandoned || ending.exit_at.is_some_and(|exit_at| at >= exit_at) {
+            (self.forgets, self.asked_to_stop) = (true, true);
+        }
+        self.ending = Some(ending);
+    }
+}
+
+/// Why the first step does not lead to the second.
+fn objection(replies: &Replies) -> Option<Problem> {
+    let unclear = |node: &String| {
+        let what = format!("{node} does not answer, or runs an earlier version of qctl");
+        Problem::new(code::REFUSED, what, "qctl cluster check")
+    };
+    let mut all = replies.by_node.iter();
+    let first = all.find_map(|(node, reply)| {
+        serde_json::from_slice(reply).unwrap_or_else(|_| Some(unclear(node)))
+    });
+    first.or_else(|| replies.silent.first().map(unclear))
+}

@@ -1,0 +1,22 @@
+//! Releases every quorum disk for good, when the cluster is destroyed.
+
+use super::Disks;
+use quorum_core::tenancy::custody::{ArbiterOrder, LogJob, Slot};
+use std::collections::BTreeSet;
+
+impl Disks {
+    /// Closes the logs and withdraws from all disks. Returns those that this node held.
+    pub(in crate::service::node) fn release_all(&self) -> BTreeSet<Slot> {
+        for one in self.slots.values() {
+            one.writer.perform(LogJob::Close);
+            one.contender.order(ArbiterOrder::Withdraw);
+        }
+        let held = self.slots.iter().filter(|(_, one)| one.ownership.is_some());
+        held.map(|(slot, _)| *slot).collect()
+    }
+
+    /// Whether every arbiter has ended.
+    pub(in crate::service::node) fn are_idle(&self) -> bool {
+        self.slots.values().all(|one| one.contender.lun().is_none())
+    }
+}

@@ -1,0 +1,49 @@
+//! The event `group-failed`: a group that is wanted does not run, and the cluster has stopped trying.
+//!
+//! That happens in two ways. The owner gives up moving the group, which is in the log and so in every
+//! journal. Or its resources may not move it (`restart=stay`), which only its node knows.
+
+use super::{Service, telling};
+use crate::service::events::Happening;
+use quorum_core::database::{Effect, Transaction};
+use quorum_core::resource::{GroupStage, State};
+
+pub(super) const KIND: &str = "group-failed";
+
+/// The detail that marks an event which every node has in its journal.
+pub(super) const IN_LOG: &str = "position";
+
+fn failed(group: &str, why: &str) -> Happening {
+    telling::happening(KIND, &[group], format!("{group} has failed: {why}"))
+}
+
+/// The event, if this effect marks a group as failed.
+pub(super) fn of_effect(transaction: &Transaction, effect: &Effect) -> Option<Happening> {
+    let Effect::Set(key, why) = effect else {
+        return None;
+    };
+    let group = key.as_str().strip_prefix("groups/")?;
+    let group = group.strip_suffix("/failed")?;
+    let mut happening = (!group.contains('/')).then(|| failed(group, &why.to_string()))?;
+    let position = transaction.position.to_string();
+    happening.details.insert(IN_LOG.into(), position.into());
+    Some(happening)
+}
+
+impl Service {
+    /// The event, if the group stays on this node although all of it that could run has failed.
+    pub(super) fn failure_here(&self, group: &str) -> Option<Happening> {
+        let report = self.node.states().get(&self.me)?.groups.get(group)?;
+        let is_up = |state: &State| matches!(state, State::Online | State::Starting);
+        if report.stage != GroupStage::Online || report.resources.values().any(is_up) {
+            return None;
+        }
+        report.resources.iter().find_map(|(resource, state)| {
+            let State::Failed(why) = state else {
+                return None;
+            };
+            let node = self.name_of(self.me);
+            Some(failed(group, &format!("{resource}: {why}, on {node}")))
+        })
+    }
+}
