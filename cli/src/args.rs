@@ -183,18 +183,30 @@ pub(crate) fn initiator(text: &str) -> Result<TransportId, String> {
 
 /// A duration with its unit: `500ms`, `2s`, `1m`, `1h`, `1d`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
     let wrong = || "a duration is a number and its unit: 500ms, 2s, 1m, 1h, 1d".to_owned();
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let millis = match unit {
-        "ms" => Some(number),
-        "s" => number.checked_mul(1000),
-        "m" | "min" => number.checked_mul(60_000),
-        "h" => number.checked_mul(3_600_000),
-        "d" => number.checked_mul(24 * 3_600_000),
-        _ => return Err(wrong()),
-    };
+    let (mut rest, mut millis) = (text.trim(), Some(0_u64));
+    loop {
+        let (number, tail) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+        let (unit, tail) = tail.split_at(
+            tail.find(|c: char| c.is_ascii_digit())
+                .unwrap_or(tail.len()),
+        );
+        let number: u64 = number.parse().map_err(|_| wrong())?;
+        let unit: u64 = match unit.trim() {
+            "ms" | "msec" => 1,
+            "s" | "sec" | "secs" | "second" | "seconds" => 1000,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
+            "h" | "hr" | "hour" | "hours" => 3_600_000,
+            "d" | "day" | "days" => 24 * 3_600_000,
+            "w" | "week" | "weeks" => 7 * 24 * 3_600_000,
+            _ => return Err(wrong()),
+        };
+        millis = millis.and_then(|sum| sum.checked_add(number.checked_mul(unit)?));
+        rest = tail;
+        if rest.is_empty() {
+            break;
+        }
+    }
     // A year bounds every sum of durations far below an overflow of `Instant`.
     match millis {
         Some(millis) if millis <= 366 * 24 * 3_600_000 => Ok(Duration::from_millis(millis)),
@@ -279,6 +291,8 @@ mod tests {
         assert_eq!(duration("2s"), Ok(Duration::from_secs(2)));
         assert_eq!(duration("1m"), Ok(Duration::from_secs(60)));
         assert_eq!(duration("15min"), Ok(Duration::from_secs(900)));
+        assert_eq!(duration("1h30m"), Ok(Duration::from_secs(5400)));
+        assert_eq!(duration("2 hours 5 sec"), Ok(Duration::from_secs(7205)));
         assert_eq!(duration("1h"), Ok(Duration::from_secs(3600)));
         assert_eq!(duration("1d"), Ok(Duration::from_secs(86_400)));
         for wrong in [
@@ -286,6 +300,7 @@ mod tests {
             "5",
             "s",
             "1.5s",
+            "1h30",
             "-1s",
             "99999999999h",
             "18446744073709551615m",
