@@ -122,6 +122,8 @@ enum Command {
     Config(cluster::config::Args),
     /// List what has happened in the cluster
     Events(cluster::events::Args),
+    /// Programs and URLs that are notified of events
+    Alert(cluster::alert::Args),
     /// Explain the state of a group, a node, a resource or the disk
     Why(cluster::why::Args),
     /// Predict what a failure would do
@@ -167,6 +169,7 @@ impl Command {
             Self::Network(args) => args.run(context),
             Self::Config(args) => args.run(context),
             Self::Events(args) => args.run(context),
+            Self::Alert(args) => args.run(context),
             Self::Why(args) => args.run(context),
             Self::Plan(args) => args.run(context),
             Self::Console(args) => args.run(context),
@@ -200,7 +203,7 @@ fn main() -> ExitCode {
     }
     let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
-        Err(error) => return output::usage(&error),
+        Err(error) => return output::usage(&manual::without_global_options(error)),
     };
     let mut context = Context {
         output: Output::new(cli.global.json, cli.global.color),

@@ -3,7 +3,7 @@
 use super::host::Host;
 use crate::Context;
 use crate::exit::{Exit, Failure};
-use crate::output::{BAD, FAINT, GOOD, Report, STRONG};
+use crate::output::{BAD, FAINT, GOOD, Report, STRONG, WARN};
 use quorum::service::node::{Check, Finding};
 use quorum::service::requests::GetCheck;
 use serde_json::{Value, json};
@@ -18,7 +18,8 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
 #[command(after_help = "\
 Every node checks the quorum disk, its timers, its clock, its networks, and the
 programs that groups need. The check changes nothing and stops nothing. Exits
-with 0 if all is well, and with 36 if something needs attention.")]
+with 0 if all is well, and with 36 if something needs attention (marked !).
+A warning (marked ~) names a risk, and does not change the exit code.")]
 pub(super) struct Args {
     #[command(flatten)]
     host: Host,
@@ -56,7 +57,11 @@ impl Report for Page {
             findings,
         } = &self.0;
         write!(page, "{STRONG}{cluster}{STRONG:#}  ")?;
-        if *good {
+        let warnings = findings.iter().filter(|one| one.next.is_some()).count();
+        if *good && warnings > 0 {
+            let plural = if warnings == 1 { "" } else { "s" };
+            write!(page, "{WARN}works, with {warnings} warning{plural}{WARN:#}")?;
+        } else if *good {
             write!(page, "{GOOD}all is well{GOOD:#}")?;
         } else {
             write!(page, "{BAD}needs attention{BAD:#}")?;
@@ -69,7 +74,11 @@ impl Report for Page {
             next,
         } in findings
         {
-            let (mark, style) = if *good { (" ", GOOD) } else { ("!", BAD) };
+            let (mark, style) = match (good, next) {
+                (true, None) => (" ", GOOD),
+                (true, Some(_)) => ("~", WARN),
+                (false, _) => ("!", BAD),
+            };
             writeln!(page, "{mark} {style}{about:<10}{style:#}{text}")?;
             if let Some(next) = next {
                 writeln!(page, "            next: {next}")?;

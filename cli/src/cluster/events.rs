@@ -1,20 +1,34 @@
 //! `qctl events`: what has happened, as this node knows it.
 
 use super::host::Host;
+use super::moments::{self, Since};
+use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{FAINT, Report};
-use crate::{Context, clock};
 use quorum::service::events::Event;
 use quorum::service::requests::GetEvents;
 use serde_json::{Value, json};
+use std::collections::VecDeque;
 use std::io::{self, Write};
 
 /// `qctl events`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
+Examples:
+  qctl events -n 20
+  qctl events web --since 2h
+  qctl events --since 2026-01-31T14:05+01:00
+
+Times are printed in local time with their offset, and in UTC with --json.
 Events are numbered without gaps. To resume after an interruption, pass the last
 number that you received to --after.")]
 pub(crate) struct Args {
+    /// Only events about this node, group or resource
+    #[arg(conflicts_with = "of")]
+    name: Option<String>,
+    /// Only the last COUNT events
+    #[arg(short = 'n', long, value_name = "COUNT")]
+    lines: Option<usize>,
     /// Keep printing events as they happen
     #[arg(long, short)]
     follow: bool,
@@ -26,66 +40,100 @@ pub(crate) struct Args {
         hide_default_value = true
     )]
     after: u64,
-    /// Only events since then: a duration (10m, 2h, 1d), or a time in UTC (2026-01-31T13:05)
-    #[arg(long, value_name = "TIME", value_parser = since)]
-    since: Option<String>,
-    /// Only events about this node, group or resource
+    /// Only events since then: 10m, 2h, 14:05, today, yesterday, or a time as it is printed; a date without an offset is in UTC
+    #[arg(long, value_name = "TIME", value_parser = moments::since)]
+    since: Option<Since>,
+    /// The same as NAME
     #[arg(long, value_name = "NAME")]
     of: Option<String>,
     #[command(flatten)]
     host: Host,
 }
 
-/// Times sort like their texts, and the beginning of one is a time, too.
-fn since(text: &str) -> Result<String, String> {
-    const FORM: &str = "0000-00-00T00:00:00.000";
-    if let Ok(span) = crate::args::duration(text) {
-        return Ok(clock::ago(span));
-    }
-    let time = text.trim_end_matches('Z').replacen(' ', "T", 1);
-    let is_like = |(byte, form): (u8, u8)| match form {
-        b'0' => byte.is_ascii_digit(),
-        other => byte == other,
-    };
-    let has_a_day = ("0000-00-00".len()..=FORM.len()).contains(&time.len());
-    if has_a_day && time.bytes().zip(FORM.bytes()).all(is_like) {
-        return Ok(time);
-    }
-    Err("10m, 2h or 1d ago, or a time in UTC such as 2026-01-31T13:05".to_owned())
-}
-
 impl Args {
     /// Prints them.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let wanted = GetEvents {
+        if self.since.as_ref().is_some_and(|since| since.is_bare) && moments::has_zone() {
+            let text = "--since has no offset, so it is read as UTC; for local time add one, as in the times below";
+            context.output.message(text);
+        }
+        let mut wanted = GetEvents {
             after: self.after,
-            follow: self.follow,
+            follow: self.follow && self.lines.is_none(),
         };
-        let mut has_told = false;
-        for event in self.host.follow(&wanted)? {
-            let event = event?;
-            let about = |name: &String| event.of.contains(name);
-            let since = self.since.as_ref();
-            if self.of.as_ref().is_none_or(about) && since.is_none_or(|since| event.time >= *since)
-            {
-                has_told = true;
-                context.output.event(&Line(event))?;
+        let mut printer = Printer::default();
+        let mut has_found = false;
+        if let Some(count) = self.lines {
+            let mut last = VecDeque::new();
+            for event in self.host.follow(&wanted)? {
+                let event = event?;
+                wanted.after = event.number;
+                let is_repeat = |one: &Event| !context.output.is_json() && repeats(&event, one);
+                if self.selects(&event) && !last.back().is_some_and(is_repeat) {
+                    has_found = true;
+                    last.push_back(event);
+                    last.drain(..last.len().saturating_sub(count));
+                }
             }
-            if context.output.is_closed() {
-                break;
+            for event in last {
+                printer.print(context, event)?;
+            }
+            wanted.follow = self.follow;
+        }
+        if self.follow || self.lines.is_none() {
+            for event in self.host.follow(&wanted)? {
+                let event = event?;
+                if self.selects(&event) {
+                    has_found = true;
+                    printer.print(context, event)?;
+                }
+                if context.output.is_closed() {
+                    break;
+                }
             }
         }
-        if let Some(name) = self.of.filter(|_| !has_told && !self.follow) {
+        if let Some(name) = self.name().filter(|_| !has_found && !self.follow) {
             let text = format!("no event is about {name}, as a group, a node or a resource");
             context.output.message(&text);
         }
         Ok(Exit::Done)
     }
+
+    fn name(&self) -> Option<&String> {
+        self.name.as_ref().or(self.of.as_ref())
+    }
+
+    fn selects(&self, event: &Event) -> bool {
+        let since = self.since.as_ref();
+        self.name().is_none_or(|name| event.of.contains(name))
+            && since.is_none_or(|since| event.time >= since.utc)
+    }
 }
 
-struct Line(Event);
+/// `group-failed` follows the change that it reports, often in the same words. People read them once.
+pub(super) fn repeats(event: &Event, before: &Event) -> bool {
+    event.kind == "group-failed" && before.kind == "change" && event.text == before.text
+}
 
-impl Report for Line {
+#[derive(Default)]
+struct Printer {
+    last: Option<Event>,
+}
+
+impl Printer {
+    fn print(&mut self, context: &mut Context, event: Event) -> Result<(), Failure> {
+        let is_repeat = self.last.as_ref().is_some_and(|last| repeats(&event, last));
+        let event = self.last.insert(event);
+        if is_repeat && !context.output.is_json() {
+            return Ok(());
+        }
+        context.output.event(&Line(event))
+    }
+}
+
+struct Line<'a>(&'a Event);
+
+impl Report for Line<'_> {
     fn schema(&self) -> &'static str {
         "cluster-event"
     }
@@ -95,27 +143,8 @@ impl Report for Line {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let Event { time, text, .. } = &self.0;
+        let time = moments::local(&self.0.time);
+        let text = self.0.text.replace(char::is_control, " ");
         writeln!(page, "{FAINT}{time}{FAINT:#}  {text}")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::since;
-
-    #[test]
-    fn a_time_is_a_span_back_or_the_beginning_of_an_event_s_time() {
-        for (typed, time) in [
-            ("2026-01-31", "2026-01-31"),
-            ("2026-01-31 13:05", "2026-01-31T13:05"),
-            ("2026-01-31T13:05:09.123Z", "2026-01-31T13:05:09.123"),
-        ] {
-            assert_eq!(since(typed).as_deref(), Ok(time));
-        }
-        assert!(since("1d").unwrap() < since("1m").unwrap());
-        for wrong in ["", "5", "13:05", "2026-1-31", "31.01.2026", "yesterday"] {
-            assert!(since(wrong).is_err(), "{wrong}");
-        }
     }
 }

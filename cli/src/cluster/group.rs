@@ -71,7 +71,7 @@ struct Create {
     /// The only nodes that may run it
     #[arg(long, value_name = "NODES")]
     only: Option<String>,
-    /// When it returns to its preferred node: never, always, or hours such as 22:00-05:00
+    /// When it returns to its preferred node: never, always, or hours such as 22:00-05:00 or "Sat 22-5"
     #[arg(long, value_name = "WHEN")]
     failback: Option<String>,
     /// Groups that start before it
@@ -174,7 +174,10 @@ impl Args {
                 settings,
                 change,
             }) => {
-                let settings = settings.into_iter().collect();
+                let mut settings: Settings = settings.into_iter().collect();
+                if !super::times::split_failback(&mut settings) {
+                    forget_days(&change.host, &group, &mut settings)?;
+                }
                 change.make(context, &SetGroup { group, settings })
             }
             Verb::Delete(Delete { group, yes, change }) => {
@@ -205,6 +208,7 @@ impl Create {
                 settings.insert(name.to_owned(), super::times::plain(name, value));
             }
         }
+        super::times::split_failback(&mut settings);
         let new = CreateGroup {
             resources: self.parts.resources()?,
             group: self.group,
@@ -212,6 +216,16 @@ impl Create {
         };
         self.change.make(context, &new)
     }
+}
+
+/// New hours without days are for every day. Days are only cleared where they are set, because an
+/// earlier version does not know that setting.
+fn forget_days(host: &Host, group: &str, settings: &mut Settings) -> Result<(), Failure> {
+    let key = format!("groups/{}/failback_days", super::config::segment(group)?);
+    if settings.contains_key("failback") && !host.config(&key)?.is_empty() {
+        settings.entry("failback_days".to_owned()).or_default();
+    }
+    Ok(())
 }
 
 fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure> {

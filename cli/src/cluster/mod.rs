@@ -22,6 +22,8 @@
 //! | [`console`] | the page in a browser |
 //! | [`access`] | HTTPS for other machines, and its tokens |
 //! | [`app`] | what a script that runs as a group learns about itself |
+//! | [`alert`], [`report`], [`destroy`] | who is notified of events; one file for support; the end of a cluster |
+//! | [`moments`], [`printed`], [`scripts`] | times of events; the output of failed commands; scripts of several lines |
 //! | [`advice`] | what to do about what is wrong |
 //!
 //! Every verb but `serve`, `create` and `join` asks the service of its own node over a Unix socket, and prints what that
@@ -30,6 +32,7 @@
 pub(crate) mod access;
 mod address;
 mod advice;
+pub(crate) mod alert;
 pub(crate) mod app;
 mod apply;
 mod change;
@@ -37,6 +40,7 @@ mod check;
 pub(crate) mod config;
 pub(crate) mod console;
 mod create;
+mod destroy;
 mod disk;
 mod disk_set;
 mod dry_run;
@@ -48,14 +52,18 @@ mod host;
 mod join;
 mod kinds;
 mod listen;
+mod moments;
 pub(crate) mod network;
 pub(crate) mod node;
 mod parts;
 mod place;
 pub(crate) mod plan;
+mod printed;
 mod recover;
 mod remote;
+mod report;
 pub(crate) mod resource;
+mod scripts;
 mod shutdown;
 mod slips;
 pub(crate) mod ssh;
@@ -112,6 +120,10 @@ enum Verb {
     Hold(hold::Args),
     /// End the hold early
     Unhold(Whole),
+    /// Write one file for support: versions, configuration, events and timings of all nodes
+    Report(report::Args),
+    /// End the cluster on every node, and release its quorum disk (dangerous)
+    Destroy(destroy::Args),
 }
 
 /// A verb about the whole cluster.
@@ -134,6 +146,8 @@ impl Args {
             Verb::Check(args) => args.run(context),
             Verb::Start(args) => args.run(context),
             Verb::Stop(args) => args.change.make(context, &StopCluster {}),
+            Verb::Report(args) => args.run(context),
+            Verb::Destroy(args) => args.run(context),
             Verb::Hold(args) => args.run(context),
             Verb::Unhold(args) => args.change.make(context, &UnholdCluster {}),
         }

@@ -167,10 +167,7 @@ impl Parts {
             }
         }
         if !self.command.is_empty() {
-            let command = shlex::try_join(self.command.iter().map(String::as_str));
-            let command = command.map_err(|_zero_byte| {
-                Failure::usage("a command has no zero bytes", "qctl group create --help")
-            })?;
+            let command = super::scripts::command(&self.command)?;
             let name = numbered("service", self.units.len());
             services.push(Part::new(name, "command", &[("command", &command)]));
         }

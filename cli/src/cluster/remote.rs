@@ -11,10 +11,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The commands that need nothing of a node except its service, by their first words.
 const FORWARDED: &[&[&str]] = &[
     &["access"],
+    &["alert"],
     &["cluster", "address"],
     &["cluster", "check"],
+    &["cluster", "destroy"],
     &["cluster", "hold"],
     &["cluster", "invite"],
+    &["cluster", "report"],
     &["cluster", "stop"],
     &["cluster", "unhold"],
     &["config"],

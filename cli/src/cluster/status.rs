@@ -2,6 +2,7 @@
 
 use super::advice::{headline, next_steps};
 use super::host::Host;
+use super::printed::{Printed, failures};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, FAINT, GOOD, Report, STRONG};
@@ -33,13 +34,17 @@ impl Args {
     /// Prints it.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut status = self.host.status()?;
+        let (mut failed, mut printed) = (Vec::new(), Printed::default());
         loop {
+            if failures(&status) != failed {
+                (failed, printed) = (failures(&status), Printed::of_failed(&self.host, &status));
+            }
             let exit = if status.healthy { Exit::Done } else { Exit::No };
             if !self.watch {
-                context.output.report(&Page(status))?;
+                context.output.report(&Page(status, printed))?;
                 return Ok(exit);
             }
-            context.output.page(&Page(status))?;
+            context.output.page(&Page(status, printed.clone()))?;
             if context.output.is_closed() {
                 return Ok(exit);
             }
@@ -60,7 +65,7 @@ impl Args {
     }
 }
 
-struct Page(Status);
+struct Page(Status, Printed);
 
 impl Report for Page {
     fn schema(&self) -> &'static str {
@@ -68,7 +73,7 @@ impl Report for Page {
     }
 
     fn json(&self) -> Value {
-        json!(self.0)
+        self.1.add_to(json!(self.0))
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
@@ -107,6 +112,7 @@ impl Report for Page {
         if let Some(set) = &status.disks {
             super::disk_set::lines(set, page)?;
         }
+        self.1.text(page)?;
         for (line, step) in next_steps(status).iter().enumerate() {
             let heading = if line == 0 { "\nNEXT" } else { "" };
             let width = if line == 0 { 11 } else { 10 };

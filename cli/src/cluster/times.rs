@@ -1,7 +1,8 @@
 //! Times as people type them: `stop_s=5m`, `failback=22-5`. The database has them in the one form that every version reads.
 
 use crate::args::duration;
-use quorum_core::views::fields_of;
+use quorum::service::requests::Settings;
+use quorum_core::views::{Days, fields_of};
 
 /// The value as the database has it. What is no time, or none that can be read, stays as it was typed.
 pub(super) fn plain(name: &str, value: &str) -> String {
@@ -23,6 +24,26 @@ pub(super) fn plain(name: &str, value: &str) -> String {
     plain.unwrap_or_else(|| value.to_owned())
 }
 
+/// Splits `failback=Sat 22-5` into the two settings that the database has. Returns whether it named
+/// days; days alone mean all of their hours.
+pub(super) fn split_failback(settings: &mut Settings) -> bool {
+    let Some(typed) = settings.get("failback") else {
+        return false;
+    };
+    let (days, hours) = typed.split_at(
+        typed
+            .find(|c: char| c.is_ascii_digit())
+            .unwrap_or(typed.len()),
+    );
+    let Ok(days) = days.trim().parse::<Days>() else {
+        return false;
+    };
+    let hours = plain("failback", if hours.is_empty() { "always" } else { hours });
+    settings.insert("failback".to_owned(), hours);
+    settings.insert("failback_days".to_owned(), days.to_string());
+    true
+}
+
 fn seconds(typed: &str) -> Option<String> {
     let span = duration(typed).ok()?;
     (span.subsec_nanos() == 0).then(|| span.as_secs().to_string())
@@ -33,6 +54,7 @@ fn hours(typed: &str) -> Option<String> {
     let time = |text: &str| {
         let (hour, minute) = text.trim().split_once(':').unwrap_or((text.trim(), "0"));
         let (hour, minute): (u8, u8) = (hour.parse().ok()?, minute.parse().ok()?);
+        let hour = if (hour, minute) == (24, 0) { 0 } else { hour };
         Some(format!("{hour:02}:{minute:02}"))
     };
     let (from, until) = typed.split_once('-')?;
@@ -41,7 +63,7 @@ fn hours(typed: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::plain;
+    use super::{plain, split_failback};
 
     #[test]
     fn times_are_read_as_people_type_them() {
@@ -53,9 +75,25 @@ mod tests {
             ("failback", "22-5", "22:00-05:00"),
             ("failback", "22:30-5:00", "22:30-05:00"),
             ("failback", "22:00-05:00", "22:00-05:00"),
+            ("failback", "22-24", "22:00-00:00"),
             ("failback", "always", "always"),
         ] {
             assert_eq!(plain(name, typed), wanted, "{name}={typed}");
+        }
+    }
+
+    #[test]
+    fn days_before_the_hours_are_a_setting_of_their_own() {
+        for (typed, wanted) in [
+            ("Sat 22:00-05:00", &["22:00-05:00", "Sat"][..]),
+            ("fri-sun 22-5", &["22:00-05:00", "Fri,Sat,Sun"]),
+            ("Sat, Sun", &["always", "Sat,Sun"]),
+            ("22:00-05:00", &["22:00-05:00"]),
+            ("never", &["never"]),
+        ] {
+            let mut settings = [("failback".to_owned(), typed.to_owned())].into();
+            assert_eq!(split_failback(&mut settings), wanted.len() == 2);
+            assert_eq!(settings.values().collect::<Vec<_>>(), wanted);
         }
     }
 

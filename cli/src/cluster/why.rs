@@ -4,6 +4,8 @@
 //! happened shortly before to the nodes that it speaks of.
 
 use super::host::Host;
+use super::moments;
+use super::printed::Printed;
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{FAINT, Report, STRONG};
@@ -65,8 +67,9 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let status = self.host.status()?;
         let events = self.host.follow(&GetEvents::default())?;
-        let events: Vec<Event> = events.collect::<Result<_, _>>()?;
-        let reasons = match &self.name {
+        let mut events: Vec<Event> = events.collect::<Result<_, _>>()?;
+        events.dedup_by(|event, before| super::events::repeats(event, before));
+        let reasons: Vec<Reason> = match &self.name {
             Some(name) => vec![reason(&status, &events, name)?],
             None => {
                 let broken = broken(&status);
@@ -74,7 +77,10 @@ impl Args {
                 reasons.collect::<Result<_, _>>()?
             }
         };
+        let names: Vec<&str> = reasons.iter().map(|one| one.name.as_str()).collect();
+        let printed = Printed::of_named(&self.host, &status, &names);
         context.output.report(&Reasons {
+            printed,
             problems: status.problems,
             reasons,
         })?;
@@ -224,6 +230,7 @@ fn because(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<Because>
 struct Reasons {
     problems: Vec<String>,
     reasons: Vec<Reason>,
+    printed: Printed,
 }
 
 impl Report for Reasons {
@@ -232,7 +239,8 @@ impl Report for Reasons {
     }
 
     fn json(&self) -> Value {
-        json!({ "problems": self.problems, "reasons": self.reasons })
+        let document = json!({ "problems": self.problems, "reasons": self.reasons });
+        self.printed.add_to(document)
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
@@ -254,10 +262,11 @@ impl Report for Reasons {
                 writeln!(page, "  {node} {why}")?;
             }
             for one in &reason.because {
-                writeln!(page, "  {FAINT}{}{FAINT:#}  {}", one.time, one.text)?;
+                let time = moments::local(&one.time);
+                writeln!(page, "  {FAINT}{time}{FAINT:#}  {}", one.text)?;
             }
         }
-        Ok(())
+        self.printed.text(page)
     }
 }
 

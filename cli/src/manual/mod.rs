@@ -7,12 +7,16 @@
 //! | [`completions`] | the script that a shell completes from |
 //! | [`fish`] | the one for fish |
 //! | [`hints`] | what somebody has meant who types a verb of another tool |
+//! | [`usage`] | the usage line of an error |
 
 mod completions;
 mod fish;
 mod hints;
 mod page;
 mod tables;
+mod usage;
+
+pub(crate) use usage::without_global_options;
 
 use crate::exit::{Exit, Failure};
 use crate::{Cli, Context};

@@ -133,6 +133,8 @@ pub(super) const OTHERS: &[(&str, &str)] = &[
     ("pcs cluster stop --all", "qctl cluster stop"),
     ("pcs cluster start --all", "qctl cluster start"),
     ("crm cluster health, Test-Cluster", "qctl cluster check"),
+    ("Remove-Cluster", "qctl cluster destroy"),
+    ("crm report, crm_report", "qctl cluster report"),
     ("Set-ClusterQuorum", "qctl cluster disk NEW"),
     ("Get-ClusterLog", "qctl events"),
     ("Get-ClusterNode", "qctl node list"),

@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod access;
+mod alerting;
 mod another_disk;
 mod apps;
 mod bad_input;
@@ -15,6 +16,7 @@ mod config_file;
 mod configuring;
 mod console;
 mod curl;
+mod destroying;
 mod disk_sets;
 mod failing;
 #[path = "../common/folder.rs"]
@@ -34,6 +36,8 @@ mod resources;
 #[path = "../common/schema.rs"]
 mod schema;
 mod ssh;
+mod troubleshooting;
+mod typed;
 mod virtual_server;
 mod watching;
 mod world;

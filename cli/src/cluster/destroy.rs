@@ -1,0 +1,135 @@
+//! `qctl cluster destroy`: a cluster ends, and releases its quorum disk.
+
+use super::host::{Host, LOOK_MAX};
+use crate::Context;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::output::{GOOD, Report};
+use crate::words::quoted;
+use quorum::service::requests::{DestroyCluster, Destruction, StopCluster};
+use serde_json::{Value, json};
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+/// Each resource has its own time to stop.
+const STOPPED_WITHIN: Duration = Duration::from_mins(30);
+
+/// The service gives up earlier than this, and says why.
+const ENDED_WITHIN: Duration = Duration::from_secs(90);
+
+/// The plan names at most this many groups.
+const GROUPS_MAX: usize = 10;
+
+/// `qctl cluster destroy`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Stops every group, releases the quorum disk, and makes every node forget the
+cluster. Data on disks stays. Every node must be online, or evicted first.
+
+Examples:
+  qctl cluster destroy               prints the plan, and ends with 107
+  qctl cluster destroy alpha --yes")]
+pub(super) struct Args {
+    /// Only if the cluster has this name
+    name: Option<String>,
+    /// Do it; without this the plan is printed and nothing is changed
+    #[arg(long)]
+    yes: bool,
+    /// Print the plan and end with 0
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    #[command(flatten)]
+    host: Host,
+}
+
+impl Args {
+    /// Prints the plan, or carries it out.
+    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        // What would be refused is refused here, before anything stops.
+        let plan = self.host.ask(&DestroyCluster::default(), LOOK_MAX)?;
+        let cluster = plan.cluster.clone();
+        if let Some(name) = self.name.as_ref().filter(|name| **name != cluster) {
+            let message = format!("this is the cluster {cluster}, not {name}");
+            return Err(Failure::new(Exit::Unsafe, message, "qctl status"));
+        }
+        if self.dry_run {
+            context.output.report(&Page(plan))?;
+            return Ok(Exit::Done);
+        }
+        if !self.yes {
+            let message = format!("nothing was changed: to destroy {cluster} takes --yes");
+            let next = format!("qctl cluster destroy {cluster} --yes");
+            return Err(Failure::new(Exit::Unsafe, message, next).with(Page(plan)));
+        }
+        let done = self.destroy(context);
+        context.output.progress("");
+        context.output.report(&Page(done?))?;
+        Ok(Exit::Done)
+    }
+
+    fn destroy(&self, context: &mut Context) -> Result<Destruction, Failure> {
+        context.output.progress("stopping the groups");
+        let reason = "it is being destroyed";
+        self.host.change(&StopCluster {}, reason, STOPPED_WITHIN)?;
+        context.output.progress("releasing the quorum disk");
+        let done = self.host.ask(&DestroyCluster { yes: true }, ENDED_WITHIN);
+        let done = done.map_err(|mut why| {
+            if why.outcome == Outcome::None {
+                why.message += "; the cluster is stopped, and not destroyed";
+                why.next += "\nto run the groups again: qctl cluster start";
+                why.outcome = Outcome::Done;
+            }
+            why
+        })?;
+        // The next command may be `cluster create`.
+        let until = Instant::now() + LOOK_MAX;
+        while self.host.status().is_ok() && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(done)
+    }
+}
+
+struct Page(Destruction);
+
+impl Report for Page {
+    fn schema(&self) -> &'static str {
+        "cluster-destroy"
+    }
+
+    fn json(&self) -> Value {
+        json!(self.0)
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        let Destruction {
+            cluster,
+            groups,
+            disk,
+            ..
+        } = &self.0;
+        let nodes = self.0.nodes.join(", ");
+        if self.0.done {
+            writeln!(
+                page,
+                "{GOOD}destroyed{GOOD:#} cluster {cluster} with {nodes}; {disk} is released"
+            )?;
+            let disk = quoted(disk);
+            return writeln!(
+                page,
+                "next      qctl cluster create NAME --disk {disk} --yes   (a new one)"
+            );
+        }
+        let mut named = groups[..groups.len().min(GROUPS_MAX)].join(", ");
+        if groups.is_empty() {
+            named += "no group";
+        } else if groups.len() > GROUPS_MAX {
+            named += &format!(" and {} more", groups.len() - GROUPS_MAX);
+        }
+        writeln!(page, "would stop     {named}")?;
+        writeln!(
+            page,
+            "would release  {disk}; data on it and on other disks stays"
+        )?;
+        writeln!(page, "would forget   the cluster {cluster}, on {nodes}")
+    }
+}

@@ -1,0 +1,172 @@
+//! Times of events: printed in local time with their offset, and read as people type them.
+
+use crate::args::duration;
+use crate::clock;
+use time::macros::format_description;
+use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
+
+/// The beginning of the period that somebody asks for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Since {
+    /// In UTC as events have it, or a prefix of that. Such texts sort like their times.
+    pub(super) utc: String,
+    /// It had a date and no offset, which means UTC.
+    pub(super) is_bare: bool,
+}
+
+/// The time of an event in this machine's zone, such as `2026-01-31T14:05:09.123+01:00`.
+pub(super) fn local(utc: &str) -> String {
+    let moment = with_offset(utc);
+    let shown = moment.and_then(|moment| shown(moment, offset_at(moment)));
+    shown.unwrap_or_else(|| utc.to_owned())
+}
+
+/// Whether local time differs from UTC at present.
+pub(super) fn has_zone() -> bool {
+    !offset_at(OffsetDateTime::now_utc()).is_utc()
+}
+
+fn offset_at(moment: OffsetDateTime) -> UtcOffset {
+    UtcOffset::local_offset_at(moment).unwrap_or(UtcOffset::UTC)
+}
+
+fn shown(moment: OffsetDateTime, offset: UtcOffset) -> Option<String> {
+    let format = format_description!(
+        "[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3][offset_hour sign:mandatory]:[offset_minute]"
+    );
+    moment.checked_to_offset(offset)?.format(format).ok()
+}
+
+/// Reads the value of `--since`.
+pub(super) fn since(text: &str) -> Result<Since, String> {
+    let text = text
+        .trim()
+        .replacen(' ', "T", usize::from(text.contains('-')));
+    let exact = |utc| Since {
+        utc,
+        is_bare: false,
+    };
+    if let Ok(span) = duration(text.trim_end_matches("ago").trim_end()) {
+        return Ok(exact(clock::ago(span)));
+    }
+    if is_prefix(text.trim_end_matches('Z')) {
+        return Ok(Since {
+            utc: text.trim_end_matches('Z').to_owned(),
+            is_bare: !text.ends_with('Z'),
+        });
+    }
+    let moment = with_offset(&text).or_else(|| recent(&text, OffsetDateTime::now_utc()));
+    let utc = moment.and_then(|moment| shown(moment, UtcOffset::UTC));
+    let utc = utc.map(|utc| utc.trim_end_matches("+00:00").to_owned());
+    utc.map(exact).ok_or_else(|| {
+        "10m, 2h or 1d ago; 14:05, today or yesterday; or a time as events prints it, such as 2026-01-31T14:05+01:00"
+            .to_owned()
+    })
+}
+
+/// Is it the beginning of an event's time, with a whole date at least?
+fn is_prefix(text: &str) -> bool {
+    const FORM: &str = "0000-00-00T00:00:00.000";
+    let is_like = |(byte, form): (u8, u8)| match form {
+        b'0' => byte.is_ascii_digit(),
+        other => byte == other,
+    };
+    let has_a_day = ("0000-00-00".len()..=FORM.len()).contains(&text.len());
+    has_a_day && text.bytes().zip(FORM.bytes()).all(is_like)
+}
+
+/// `2026-01-31T14:05[:09[.123]]` followed by `Z` or an offset.
+fn with_offset(text: &str) -> Option<OffsetDateTime> {
+    let (date, rest) = text.split_once('T')?;
+    let (time, zone) = rest.split_at(rest.find(['Z', '+', '-'])?);
+    let mut parts = date.splitn(3, '-');
+    let year = parts.next()?.parse().ok()?;
+    let month = Month::try_from(parts.next()?.parse::<u8>().ok()?).ok()?;
+    let date = Date::from_calendar_date(year, month, parts.next()?.parse().ok()?).ok()?;
+    let moment = PrimitiveDateTime::new(date, time_of_day(time.trim_end())?);
+    Some(moment.assume_offset(offset(zone)?))
+}
+
+fn offset(zone: &str) -> Option<UtcOffset> {
+    if zone == "Z" {
+        return Some(UtcOffset::UTC);
+    }
+    let digits = zone.get(1..)?.replace(':', "");
+    let (hours, minutes) = digits.split_at_checked(2)?;
+    let minutes = if minutes.is_empty() { "0" } else { minutes };
+    let offset = UtcOffset::from_hms(hours.parse().ok()?, minutes.parse().ok()?, 0).ok()?;
+    Some(if zone.starts_with('-') {
+        -offset
+    } else {
+        offset
+    })
+}
+
+fn time_of_day(text: &str) -> Option<Time> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let mut parts = whole.splitn(3, ':').map(|part| part.parse::<u8>().ok());
+    let (hour, minute) = (parts.next()??, parts.next()??);
+    let second = parts.next().unwrap_or(Some(0))?;
+    let milli = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
+    Time::from_hms_milli(hour, minute, second, milli).ok()
+}
+
+/// `today`, `yesterday`, or the last time that the local clock showed `14:05`.
+fn recent(text: &str, now: OffsetDateTime) -> Option<OffsetDateTime> {
+    let now = now.checked_to_offset(offset_at(now))?;
+    let (time, is_yesterday) = match text {
+        "today" => (Time::MIDNIGHT, false),
+        "yesterday" => (Time::MIDNIGHT, true),
+        _ => time_of_day(text).map(|time| (time, time > now.time()))?,
+    };
+    let date = if is_yesterday {
+        now.date().previous_day()?
+    } else {
+        now.date()
+    };
+    // Summer time may have begun or ended since then.
+    let then = PrimitiveDateTime::new(date, time);
+    Some(then.assume_offset(offset_at(then.assume_offset(now.offset()))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{shown, since, with_offset};
+    use time::UtcOffset;
+
+    #[test]
+    fn a_time_without_an_offset_is_in_utc_and_one_with_an_offset_is_converted() {
+        for (typed, utc) in [
+            ("2026-01-31", "2026-01-31"),
+            ("2026-01-31 13:05", "2026-01-31T13:05"),
+            ("2026-01-31T13:05:09.123Z", "2026-01-31T13:05:09.123"),
+            ("2026-01-31T00:05+01:00", "2026-01-30T23:05:00.000"),
+            ("2026-01-31 13:05:09.5 -0330", "2026-01-31T16:35:09.500"),
+        ] {
+            assert_eq!(since(typed).unwrap().utc, utc);
+        }
+        let utc = |typed| since(typed).unwrap().utc;
+        assert!(utc("1d") < utc("1 min ago"));
+        assert!(utc("yesterday") < utc("today") && utc("yesterday") < utc("13:05"));
+        for wrong in [
+            "",
+            "5",
+            "25:05",
+            "2026-1-31",
+            "31.01.2026",
+            "2026-01-31T13:05+ä",
+        ] {
+            assert!(since(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn what_is_printed_is_read_back_in_any_zone() {
+        let moment = with_offset("2026-01-31T23:05:09.123Z").unwrap();
+        for minutes in [-600, -30, 0, 345, 780] {
+            let offset = UtcOffset::from_whole_seconds(minutes * 60).unwrap();
+            let printed = shown(moment, offset).unwrap();
+            assert_eq!(since(&printed).unwrap().utc, "2026-01-31T23:05:09.123");
+        }
+    }
+}

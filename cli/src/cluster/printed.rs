@@ -1,0 +1,124 @@
+//! What failed commands printed last, for `qctl status` and `qctl why`.
+
+use super::host::{Host, LOOK_MAX};
+use super::moments;
+use crate::exit::Exit;
+use crate::output::FAINT;
+use quorum::kinds::COMMAND;
+use quorum::service::node::{Group, Status};
+use quorum::service::requests::{FailedOutput, GetOutput};
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// `status` shows the output of at most this many resources.
+const IN_STATUS_MAX: usize = 3;
+
+/// The output that this user may see.
+#[derive(Clone, Default)]
+pub(super) struct Printed {
+    outputs: Vec<FailedOutput>,
+    /// A command has failed, and this user may not see what it printed.
+    is_withheld: bool,
+}
+
+fn has_failed(group: &Group) -> bool {
+    let has_command = group.resources.values().any(|one| one.kind == COMMAND);
+    let is_wrong = group.state == "failed" || super::status::fault(group).is_some();
+    has_command && group.wanted && is_wrong
+}
+
+/// The groups whose commands may have failed, each with its reason. Output changes only with these.
+pub(super) fn failures(status: &Status) -> Vec<(String, String)> {
+    let failed = status.groups.iter().filter(|group| has_failed(group));
+    failed
+        .map(|one| (one.name.clone(), one.why.clone()))
+        .collect()
+}
+
+impl Printed {
+    /// Of the resources that are failed now. A healthy cluster is asked nothing.
+    pub(super) fn of_failed(host: &Host, status: &Status) -> Self {
+        let failed: Vec<&Group> = status.groups.iter().filter(|one| has_failed(one)).collect();
+        if failed.is_empty() {
+            return Self::default();
+        }
+        let mut printed = Self::ask(host, &failed);
+        printed.outputs.retain(|output| {
+            let group = failed.iter().find(|group| group.name == output.group);
+            group.is_some_and(|group| {
+                let resource = group.resources.get(&output.resource);
+                let is_it = resource.is_some_and(|one| one.state == "failed");
+                is_it || group.why.contains(&format!(" {}: ", output.resource))
+            })
+        });
+        printed.outputs.truncate(IN_STATUS_MAX);
+        printed
+    }
+
+    /// Of the latest failures of these groups and resources, even if they run again.
+    pub(super) fn of_named(host: &Host, status: &Status, names: &[&str]) -> Self {
+        let is_named = |group: &str, resource: &str| {
+            names.contains(&group) || names.contains(&format!("{group}.{resource}").as_str())
+        };
+        let groups = status.groups.iter().filter(|group| {
+            let mut resources = group.resources.iter();
+            resources.any(|(name, one)| one.kind == COMMAND && is_named(&group.name, name))
+        });
+        let groups: Vec<&Group> = groups.collect();
+        if groups.is_empty() {
+            return Self::default();
+        }
+        let mut printed = Self::ask(host, &groups);
+        let outputs = &mut printed.outputs;
+        outputs.retain(|output| is_named(&output.group, &output.resource));
+        printed
+    }
+
+    /// An error hides nothing else: the service may be of an earlier version.
+    fn ask(host: &Host, groups: &[&Group]) -> Self {
+        let group = match groups {
+            [only] => Some(only.name.clone()),
+            _ => None,
+        };
+        let answer = host.ask(&GetOutput { group }, LOOK_MAX);
+        let is_refused = answer.as_ref().is_err_and(|why| why.exit == Exit::Unsafe);
+        Self {
+            is_withheld: is_refused && groups.iter().any(|group| has_failed(group)),
+            outputs: answer.unwrap_or_default(),
+        }
+    }
+
+    /// Adds the field `output` to a document, if there is any.
+    pub(super) fn add_to(&self, mut document: Value) -> Value {
+        if !self.outputs.is_empty() {
+            document["output"] = json!(self.outputs);
+        }
+        document
+    }
+
+    pub(super) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        if self.is_withheld {
+            let text = "only root sees what a failed command printed: sudo, and the same command";
+            writeln!(page, "\nOUTPUT    {text}")?;
+        }
+        for output in &self.outputs {
+            let FailedOutput {
+                group,
+                resource,
+                node,
+                rest,
+                ..
+            } = output;
+            let time = moments::local(&output.time);
+            writeln!(
+                page,
+                "\nOUTPUT    of {group}.{resource} on {node}, which ended at {time}"
+            )?;
+            for line in &output.lines {
+                writeln!(page, "          {FAINT}|{FAINT:#} {line}")?;
+            }
+            writeln!(page, "          the rest is on {node}: {rest}")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Shell scripts of several lines in a group's command: `sh -c $'cd /srv\nexec ./run'`.
+//!
+//! A value in the database is one line, in every version. So such a script is stored as an equivalent
+//! one of a single line, which lets the shell's `printf` restore it.
+
+use crate::exit::Failure;
+use quorum::kinds::COMMAND;
+use quorum::kinds::handed_on::by_settings;
+use std::collections::BTreeMap;
+
+const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
+
+/// The value of the parameter `command` for these words.
+pub(super) fn command(words: &[String]) -> Result<String, Failure> {
+    let typed = joined(words)?;
+    if !typed.contains(char::is_control) {
+        return Ok(typed);
+    }
+    // The service refuses a script that hands its work to another daemon, if it can read that script.
+    let parameters = BTreeMap::from([("command".to_owned(), typed.clone())]);
+    if by_settings(COMMAND, &parameters).is_some() {
+        return Ok(typed);
+    }
+    let mut words = words.to_vec();
+    if let Some(script) = script_at(&words).and_then(|place| words.get_mut(place)) {
+        *script = on_one_line(script);
+    }
+    let command = joined(&words)?;
+    if command.contains(char::is_control) {
+        return Err(Failure::usage(
+            "an argument of the command has several lines, or another control character; only the script of sh -c may have line breaks and tabs",
+            "put it into a file on every node, and name that file",
+        ));
+    }
+    Ok(command)
+}
+
+fn joined(words: &[String]) -> Result<String, Failure> {
+    shlex::try_join(words.iter().map(String::as_str)).map_err(|_zero_byte| {
+        Failure::usage("a command has no zero bytes", "qctl group create --help")
+    })
+}
+
+/// The place of the word after a shell's `-c`. Something like `env` may come before the shell.
+fn script_at(words: &[String]) -> Option<usize> {
+    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
+    let shell = words.iter().position(is_shell)?;
+    let is_c =
+        |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+    Some(shell + words[shell..].iter().position(is_c)? + 1)
+}
+
+fn on_one_line(script: &str) -> String {
+    let escaped = script.replace("\r\n", "\n").replace('\\', r"\\");
+    let escaped = escaped.replace('\n', r"\n").replace('\t', r"\t");
+    let escaped = escaped.replace('\'', r"'\''");
+    format!("eval \"$(printf %b '{escaped}')\"")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::command;
+    use std::process::Command;
+
+    fn stored(words: &[&str]) -> Result<String, String> {
+        let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
+        command(&words).map_err(|why| why.message)
+    }
+
+    #[test]
+    fn a_script_of_several_lines_does_the_same_on_one() {
+        let script = "# it's a comment\nprintf '%s\\n' 'a\\tb' \"$0\" \\\n\t\"$1\"\ncat <<END\n100% `echo x`\nEND\nexit 3\n";
+        let typed = ["sh", "-ec", script, "zero", "one two"];
+        let line = stored(&typed).unwrap();
+        assert!(!line.contains(char::is_control), "{line}");
+        let words = shlex::split(&line).unwrap();
+        let expected = Command::new("sh").args(&typed[1..]).output().unwrap();
+        assert_eq!(expected.status.code(), Some(3));
+        assert_eq!(
+            Command::new("sh").args(&words[1..]).output().unwrap(),
+            expected
+        );
+    }
+
+    #[test]
+    fn other_commands_stay_as_they_are_or_are_refused_with_advice() {
+        assert_eq!(stored(&["sh", "-c", "a; b"]).unwrap(), "sh -c 'a; b'");
+        let refused = stored(&["python3", "-c", "a\nb"]).unwrap_err();
+        assert!(refused.contains("several lines"), "{refused}");
+        let handed_on = stored(&["sh", "-c", "cd /\ndocker run web"]).unwrap();
+        assert!(handed_on.contains("\ndocker run"), "{handed_on}");
+    }
+}

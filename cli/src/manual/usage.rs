@@ -1,0 +1,63 @@
+//! The usage line of an error shows the command, without the options that every command has.
+//!
+//! clap repeats each option that was given, including those that came from the environment.
+
+use crate::Cli;
+use clap::CommandFactory;
+use clap::builder::StyledStr;
+use clap::error::{ContextKind, ContextValue};
+
+/// Not global, but hidden and set by the environment.
+const HOST_FILES: &str = " --host-files <DIR>";
+
+/// The same error with a plain usage line.
+pub(crate) fn without_global_options(mut error: clap::Error) -> clap::Error {
+    let Some(ContextValue::StyledStr(usage)) = error.get(ContextKind::Usage) else {
+        return error;
+    };
+    let whole = usage.to_string();
+    let mut plain = whole.replace(HOST_FILES, "");
+    for option in Cli::command()
+        .get_arguments()
+        .filter(|one| one.is_global_set())
+    {
+        let name = option.get_long().unwrap_or_default();
+        let value = option.get_value_names().and_then(<[_]>::first);
+        let value = value.filter(|_| option.get_action().takes_values());
+        let shown = value.map_or_else(
+            || format!(" --{name} "),
+            |value| format!(" --{name} <{value}> "),
+        );
+        plain = format!("{plain} ")
+            .replace(&shown, " ")
+            .trim_end()
+            .to_owned();
+    }
+    if plain != whole {
+        error.insert(
+            ContextKind::Usage,
+            ContextValue::StyledStr(StyledStr::from(plain)),
+        );
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_global_options;
+    use crate::Cli;
+    use clap::Parser;
+
+    #[test]
+    fn options_of_every_command_are_left_out() {
+        let typed =
+            "qctl group move --json --color never --initiator iqn.x --host-files /x --reason why";
+        let error = Cli::try_parse_from(typed.split(' ')).err().unwrap();
+        let text = without_global_options(error).to_string();
+        let usage = text.lines().find(|line| line.starts_with("Usage:"));
+        assert_eq!(
+            usage,
+            Some("Usage: qctl group move --reason <TEXT> <GROUP> [NODE]")
+        );
+    }
+}

@@ -1,0 +1,172 @@
+//! Events as people read them, and alerts that go to a URL.
+
+use crate::world::{World, until};
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+/// A chat server on the loopback: its URL, and what is posted to `/s3cret`. Other paths get 404.
+fn chat() -> (String, Receiver<Value>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (post, posted) = channel();
+    std::thread::spawn(move || {
+        for stream in listener.incoming() {
+            let mut stream = BufReader::new(stream.unwrap());
+            let lines = stream.by_ref().lines().map(Result::unwrap);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let mut lines = head.iter();
+            let length = lines.find_map(|line| line.strip_prefix("Content-Length: "));
+            let mut body = vec![0; length.unwrap().parse().unwrap()];
+            stream.read_exact(&mut body).unwrap();
+            let is_known = head[0].starts_with("POST /s3cret ");
+            if is_known && post.send(serde_json::from_slice(&body).unwrap()).is_err() {
+                return;
+            }
+            let status = if is_known { 200 } else { 404 };
+            let answer = format!("HTTP/1.1 {status} -\r\nContent-Length: 0\r\n\r\n");
+            stream.get_mut().write_all(answer.as_bytes()).unwrap();
+        }
+    });
+    (url, posted)
+}
+
+#[test]
+fn events_are_sentences_in_local_time_and_can_be_selected() {
+    let world = World::cluster(&["a"]);
+    let user = nix::unistd::User::from_uid(nix::unistd::getuid());
+    let user = user.unwrap().unwrap().name;
+    for line in [
+        "group create web --failback 'Sat 22-5' -- sleep 1000",
+        "group stop web --reason 'new \"disk\"'",
+        "node pause a",
+    ] {
+        world.typed("a", line).done();
+    }
+    let days = "config get groups/web/failback_days";
+    assert_eq!(world.text("a", days), "Sat\n");
+    world.typed("a", "group set web failback=1-2").done();
+    assert_eq!(world.typed("a", days).code, 105);
+
+    let all = world.text("a", "events web");
+    let line = |sentence: &str| {
+        let found = all
+            .lines()
+            .find(|line| line.ends_with(&format!("  {user} {sentence}")));
+        found.unwrap_or_else(|| panic!("{sentence}: {all}"))
+    };
+    line("created web (from a)");
+    let stopped = line("stopped web (from a): new \"disk\"");
+    assert!(!all.contains("paused"), "{all}");
+    let time = stopped.split(' ').next().unwrap();
+    assert!(time.ends_with("+05:45"), "{time}");
+    let since = world.text("a", &format!("events --since {time}"));
+    assert!(
+        since.contains(stopped) && !since.contains("created"),
+        "{since}"
+    );
+
+    let last: Vec<&str> = all.lines().skip(all.lines().count() - 2).collect();
+    assert_eq!(world.text("a", "events web -n 2"), last.join("\n") + "\n");
+    let mut followed = world.watch("a", &["events", "web", "-n", "1", "-f"]);
+    let event = followed.next();
+    assert!(
+        event["text"]
+            .as_str()
+            .unwrap()
+            .contains("failback=01:00-02:00")
+    );
+    assert!(event["time"].as_str().unwrap().ends_with('Z'));
+    world.typed("a", "group delete web --yes").done();
+    assert_eq!(
+        followed.next()["text"],
+        format!("{user} deleted web (from a)")
+    );
+}
+
+#[test]
+fn a_failed_group_is_posted_once_to_the_url_in_a_file() {
+    let world = World::cluster(&["a", "b"]);
+    let (url, posted) = chat();
+    let next = || posted.recv_timeout(Duration::from_secs(60)).unwrap();
+    let file = world.file("chat.url");
+    world.typed("a", "alert test").refused(105, "has no alert");
+    let in_database = world.typed("a", &format!("alert set chat url_file={url}"));
+    in_database.refused(1, "stays out of the database");
+    let set = format!(
+        "alert set chat url_file={} events=group-failed",
+        file.display()
+    );
+    world.typed("a", &set).done();
+    assert_eq!(
+        world.typed("b", "alert list").done()["alerts"]["chat"]["events"],
+        "group-failed"
+    );
+
+    let error = || {
+        let said = world.typed("b", "alert test chat");
+        assert_eq!(said.code, 36);
+        said.document["tests"][0]["error"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    assert!(error().starts_with("there is no file"));
+    std::fs::write(&file, format!("{url}/wr0ng\n")).unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600)).unwrap();
+    let refused = error();
+    assert!(
+        refused.ends_with("HTTP status 404") && !refused.contains("wr0ng"),
+        "{refused}"
+    );
+    std::fs::write(&file, format!("{url}/s3cret\r\n")).unwrap();
+    let tests = world.typed("b", "alert test --all-nodes").done();
+    assert_eq!(tests["tests"].as_array().unwrap().len(), 2);
+    assert_eq!([&next()["kind"], &next()["kind"]], ["test", "test"]);
+
+    // The owner gives this one up, which every node has in its journal.
+    assert_eq!(
+        world.typed("b", "group create web -- sh -c 'exit 69'").code,
+        36
+    );
+    let failed = next();
+    assert_eq!(
+        (&failed["kind"], &failed["of"]),
+        (&json!("group-failed"), &json!(["web"]))
+    );
+    assert!(
+        failed["text"]
+            .as_str()
+            .unwrap()
+            .starts_with("alpha: web has failed: ")
+    );
+    let text = until("the event on the other node", || {
+        Some(world.text("b", "events web")).filter(|text| text.contains("web has failed"))
+    });
+    assert_eq!(text.matches("web has failed").count(), 1, "{text}");
+
+    // This one may not move, so only its node knows. A second post about web would come before it.
+    let ends = world.file("ends").display().to_string();
+    let script = format!("until [ -e {ends} ]; do sleep 0.02; done; exit 1");
+    world
+        .typed(
+            "b",
+            &format!("group create db --only b -- sh -c '{script}'"),
+        )
+        .done();
+    world
+        .typed("b", "resource set db.service restart=never")
+        .done();
+    std::fs::write(ends, "").unwrap();
+    let failed = next();
+    assert_eq!(
+        (&failed["node"], &failed["of"]),
+        (&json!("b"), &json!(["db"]))
+    );
+
+    world.typed("a", "alert remove chat").done();
+    assert_eq!(world.typed("a", "alert list").done()["alerts"], json!({}));
+}

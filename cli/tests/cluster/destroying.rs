@@ -1,0 +1,71 @@
+//! A cluster ends, and leaves its disk free.
+
+use crate::world::{World, until};
+use serde_json::json;
+
+fn assert_has_ended(world: &World, hosts: &[&str]) {
+    for host in hosts {
+        world
+            .typed(host, "status")
+            .refused(2, "belongs to no cluster");
+    }
+    let keys = world.run("a", &["disk", "pr", "keys", &world.disk]).done();
+    assert_eq!(keys["keys"], json!([]), "{keys:#}");
+}
+
+#[test]
+fn a_cluster_is_destroyed_from_any_node_and_its_disk_serves_a_new_one() {
+    let world = World::cluster(&["a", "b", "c"]);
+    world.create_witness("a", "web").done();
+    let instance = world.runs_on("web");
+
+    let plan = world.typed("b", "cluster destroy");
+    plan.refused(107, "takes --yes");
+    assert_eq!(plan.document["nodes"], json!(["a", "b", "c"]));
+    assert_eq!(
+        world.typed("b", "cluster destroy --dry-run").done()["groups"],
+        json!(["web"])
+    );
+    world
+        .typed("b", "cluster destroy beta --yes")
+        .refused(107, "not beta");
+    world.typed("b", "group hold web").done();
+    world
+        .typed("b", "cluster destroy --yes")
+        .refused(107, "web is held");
+    world.typed("b", "group unhold web").done();
+    assert_eq!(world.runs_on("web"), instance);
+
+    assert_eq!(
+        world.typed("b", "cluster destroy alpha --yes").done()["done"],
+        true
+    );
+    let process = format!("/proc/{}", instance.split(' ').nth(1).unwrap());
+    assert!(!std::path::Path::new(&process).exists());
+    assert_has_ended(&world, &["a", "b", "c"]);
+
+    world.create("c", "beta").done();
+    world.join("a", "a", &world.invite("c", &[])).done();
+}
+
+#[test]
+fn a_node_that_is_off_must_be_evicted_first() {
+    let world = World::cluster(&["a", "b"]);
+    world
+        .typed("a", "group create web --only a -- sleep 1000")
+        .done();
+    world.kill_host("b");
+    until("the node to be missed", || {
+        (world.typed("a", "status").document["nodes"][1]["state"] == "offline").then_some(())
+    });
+    world
+        .typed("a", "cluster destroy --yes")
+        .refused(107, "b is not online");
+    assert_eq!(
+        world.typed("a", "group show web").done()["groups"][0]["state"],
+        "online"
+    );
+    world.typed("a", "node evict b --yes").done();
+    world.typed("a", "cluster destroy --yes").done();
+    assert_has_ended(&world, &["a"]);
+}

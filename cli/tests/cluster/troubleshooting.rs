@@ -1,0 +1,161 @@
+//! What helps when something is wrong: output of failed commands, warnings, and the report for support.
+
+use crate::namespace::inside;
+use crate::world::{World, until};
+use serde_json::{Value, json};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+
+const NOBODY: u32 = 65534;
+
+#[test]
+fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {
+    let world = World::cluster(&["a", "b"]);
+    let script = "seq 50\nprintf 'no %s\\n' licence >&2\nexit 69";
+    let create = [
+        "group", "create", "web", "--only", "b", "--", "sh", "-c", script,
+    ];
+    assert_eq!(world.run("a", &create).code, 36);
+    let output = until("the output", || {
+        world.typed("a", "status").document.get("output").cloned()
+    });
+    let mut lines: Vec<String> = (42..=50).map(|line| line.to_string()).collect();
+    lines.push("no licence".to_owned());
+    assert_eq!(
+        (&output[0]["node"], &output[0]["lines"]),
+        (&json!("b"), &json!(lines))
+    );
+    let rest = std::fs::read_to_string(output[0]["rest"].as_str().unwrap()).unwrap();
+    assert!(
+        rest.contains("1\n2\n3\n") && rest.contains("no licence"),
+        "{rest}"
+    );
+    assert_eq!(world.typed("b", "why web.service").done()["output"], output);
+    assert!(
+        world
+            .text("a", "why")
+            .contains("| no licence\n          the rest is on b: ")
+    );
+    assert!(!world.text("b", "events").contains("no licence"));
+
+    if nix::unistd::geteuid().is_root() {
+        let of_nobody = |line| {
+            let output = world.for_people("b", line).uid(NOBODY).output().unwrap();
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+        };
+        for line in ["status", "why web"] {
+            let text = of_nobody(line);
+            assert!(
+                text.contains("only root sees") && !text.contains("no licence"),
+                "{text}"
+            );
+        }
+        assert!(of_nobody("cluster report -").contains("only root"));
+    }
+
+    // A group of the same name has not failed yet.
+    world.typed("a", "group delete web --yes").done();
+    world
+        .typed(
+            "a",
+            "group create web --only b -- sh -c 'echo fine; exec sleep 1000'",
+        )
+        .done();
+    world.typed("a", "group stop web").done();
+    assert_eq!(world.typed("a", "why web").done().get("output"), None);
+}
+
+#[test]
+fn a_new_group_names_the_nodes_that_lack_its_program() {
+    let world = World::cluster(&["a", "b"]);
+    world.program("a", "only-on-a");
+    let created = world.typed("b", "group create web -- only-on-a -c 'exec sleep 1000'");
+    let remark = "b cannot run service: there is no program only-on-a";
+    assert_eq!(created.done()["remarks"], json!([remark]));
+}
+
+fn warnings(world: &World, host: &str) -> Vec<Value> {
+    let check = world.typed(host, "cluster check").document;
+    let findings = check["findings"].as_array().unwrap().iter();
+    let warnings = findings.filter(|one| one["good"] == true && !one["next"].is_null());
+    warnings.cloned().collect()
+}
+
+#[test]
+fn a_check_warns_of_one_node_an_unused_network_and_an_alert_without_its_program() {
+    let test = "troubleshooting::a_check_warns_of_one_node_an_unused_network_and_an_alert_without_its_program";
+    inside(test, || {
+        let world = World::with_networks(&["a"]);
+        let found = warnings(&world, "a");
+        assert_eq!(found.len(), 1, "{found:#?}");
+        assert!(
+            found[0]["text"]
+                .as_str()
+                .unwrap()
+                .starts_with("a is the only node")
+        );
+
+        world.join("b", "b", &world.invite("a", &[])).done();
+        assert_eq!(warnings(&world, "a"), [Value::Null; 0]);
+        world.typed("a", "node set b address=10.9.0.2").done();
+        world.typed("a", "node set a address=10.9.0.1").done();
+        let found = until("a warning about the network", || {
+            let status = world.typed("a", "status");
+            (status.code == 0).then(|| warnings(&world, "a").pop())?
+        });
+        let advice = "qctl node set a address=10.9.0.1:3343,10.7.0.1:3343; qctl node set b ";
+        assert!(
+            found["next"].as_str().unwrap().starts_with(advice),
+            "{found:#}"
+        );
+
+        world
+            .typed("a", "alert set mail program=/no/such/mailer")
+            .done();
+        let text = "alert mail, on every node: there is no program /no/such/mailer";
+        assert_eq!(warnings(&world, "a").pop().unwrap()["text"], text);
+    });
+}
+
+#[test]
+fn a_report_has_every_node_that_answers_and_no_secret() {
+    let world = World::cluster(&["a", "b", "c"]);
+    for line in [
+        "group create web --only a -- env KEY=hunter2 sleep 1000",
+        "config set apps/shop/key=hunter3",
+        "alert set mail program=true to=hunter4 parameters/password=hunter5",
+        "node pause b --reason 'the password is hunter5'",
+        "node leave c",
+    ] {
+        world.typed("a", line).done();
+    }
+    world.kill_host("c");
+    let file = world.file("report.json");
+    let line = format!("cluster report {}", file.display());
+    until("the node to be missed", || {
+        (world.typed("b", "status").document["nodes"][2]["state"] == "offline").then_some(())
+    });
+    let written = world.typed("b", &line).done();
+    assert_eq!(
+        (&written["nodes"], &written["silent"]),
+        (&json!(["a", "b"]), &json!(["c"]))
+    );
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let text = std::fs::read_to_string(&file).unwrap();
+    assert!(!text.contains("hunter"), "{text}");
+    let report: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(report["config"]["groups/web/only"], "a");
+    assert_eq!(report["check"]["seen_by"], "b");
+    for node in ["a", "b"] {
+        let part = &report["nodes"][node];
+        assert_eq!(part["versions"]["qctl"], env!("CARGO_PKG_VERSION"));
+        assert_eq!(part["status"]["seen_by"], node);
+        assert!(part["log"]["position"].is_string() && part["timings"]["lease_s"].is_f64());
+        assert!(
+            part["events"]
+                .to_string()
+                .contains("the password is (left out)")
+        );
+    }
+    world.typed("b", &line).refused(15, "cannot be made");
+}
