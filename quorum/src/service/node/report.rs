@@ -139,7 +139,7 @@ fn leave_out_secrets(config: &mut BTreeMap<String, String>) -> Vec<String> {
     for (key, value) in config {
         let names: Vec<&str> = key.split('/').collect();
         match names[..] {
-            ["apps", ..] => LEFT_OUT.clone_into(value),
+            ["apps", ..] | ["tokens", _, "sha256"] => LEFT_OUT.clone_into(value),
             ["alerts", _, "to"] => hidden.push(std::mem::replace(value, LEFT_OUT.to_owned())),
             [.., "parameters", name] if secrets::is_secret(name) || has_login(value) => {
                 hidden.push(std::mem::replace(value, LEFT_OUT.to_owned()));
