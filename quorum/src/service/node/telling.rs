@@ -385,7 +385,12 @@ fn of_change(transaction: &Transaction, effects: &[Effect], wall_ms: u64) -> Opt
         text += &format!(", which was at {}", time_text(transaction.at_ms));
     }
     let mut change = happening("change", &of, text);
-    change.details.insert("by".into(), who.as_str().into());
+    let details = &mut change.details;
+    details.insert("by".into(), who.as_str().into());
+    details.insert("made_at".into(), time_text(transaction.at_ms).into());
+    if !reason.is_empty() {
+        details.insert("reason".into(), reason.as_str().into());
+    }
     Some(change)
 }
 
