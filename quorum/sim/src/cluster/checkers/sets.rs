@@ -45,7 +45,9 @@ pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Optio
                 .and_then(|disk| world.disks[disk].log.look());
             log.is_some_and(|log| {
                 let has = log.database.position();
-                has >= position && has.epoch == position.epoch && log.claimed <= has.epoch
+                // A disk that was wiped may have had it, and has no vote against it.
+                has == Position::START
+                    || has >= position && has.epoch == position.epoch && log.claimed <= has.epoch
             })
         })
     };
