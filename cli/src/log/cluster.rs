@@ -56,7 +56,7 @@ pub(crate) fn make_log(
     };
     let bar = Bar::new(context, "writing", 0);
     let made = prepare_disk(opened, &label, overwrite, &mut |done, all| {
-        bar.at(done, all)
+        bar.at(done, all);
     });
     made.map(Some).map_err(|why| {
         if let DiskError::Log(error) = &why {

@@ -123,7 +123,7 @@ fn every_documented_request_is_understood_and_answered_as_described() {
             match form.as_str() {
                 // These would end the cluster of the test; the owner reads them, and refuses.
                 "/v1/nodes/{node}/leave" | "/v1/cluster/disk" | "/v1/cluster/disks" => {
-                    body["if"] = "1.1".into()
+                    body["if"] = "1.1".into();
                 }
                 "/v1/cluster/seat" => {
                     let seat = std::fs::read(world.file("a").join("state/seat.json")).unwrap();

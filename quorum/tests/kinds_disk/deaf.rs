@@ -49,6 +49,10 @@ impl Deaf {
     }
 
     /// The kernel asks nothing else before this.
+    #[expect(
+        clippy::host_endian_bytes,
+        reason = "FUSE uses the byte order of the host"
+    )]
     fn greet(&self) {
         let request = self.request();
         let mut answer = vec![0; HEADER + GREETING];

@@ -243,7 +243,7 @@ impl Translation {
         for (name, value) in meta {
             match (*name, score(value), flag(value)) {
                 ("target-role", ..) => {
-                    self.member.is_stopped |= value.eq_ignore_ascii_case("stopped")
+                    self.member.is_stopped |= value.eq_ignore_ascii_case("stopped");
                 }
                 ("is-managed", _, Some(false)) | ("maintenance", _, Some(true)) => {
                     self.hold_back(format!("{name}={value} is state here: qctl group hold"));
@@ -251,7 +251,7 @@ impl Translation {
                 ("resource-stickiness", Some(score), _) => self.member.stickiness = score,
                 // Pacemaker restarts for ever then.
                 ("migration-threshold", Some(0 | INFINITY), _) => {
-                    self.set("restarts_max", RESTARTS_MAX)
+                    self.set("restarts_max", RESTARTS_MAX);
                 }
                 ("migration-threshold", Some(failures @ 1..), _) => {
                     self.set("restarts_max", (failures - 1).min(RESTARTS_MAX));

@@ -125,10 +125,11 @@ impl World {
                     self.keep_seat(number, *disk);
                 }
             }
-            Output::Report(report) if self.has_set => {
-                if !matches!(report, quorum_core::tenancy::custody::Report::Event(_)) {
-                    self.tell(number, || format!("{report:?}"));
-                }
+            Output::Report(report)
+                if self.has_set
+                    && !matches!(report, quorum_core::tenancy::custody::Report::Event(_)) =>
+            {
+                self.tell(number, || format!("{report:?}"));
             }
             _ => {}
         }

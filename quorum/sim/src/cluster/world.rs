@@ -328,7 +328,7 @@ impl World {
                 self.host(number).seat = seat;
             }
             Step::Log { number, life, slot } if lives(self, number, life) => {
-                self.write(number, slot)
+                self.write(number, slot);
             }
             Step::AskAgain(ticket) => self.ask_again(ticket),
             Step::Monitors(..)

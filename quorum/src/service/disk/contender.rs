@@ -277,7 +277,7 @@ impl Work {
                     (self.report)(News::CannotContend(why), None);
                 }
                 // What a later core may ask for is none of this program's.
-                _ => {}
+                Step::Report(_) | _ => {}
             }
         }
     }

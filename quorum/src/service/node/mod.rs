@@ -414,7 +414,8 @@ impl Service {
                         self.journal.tell(happening);
                     }
                 }
-                _ => {}
+                // `next_output` has given the orders for disk and log to the custody.
+                Output::Disk(_) | Output::Log(_) | _ => {}
             }
         }
         // The longest datagram of ours is far below the bound.
