@@ -136,6 +136,8 @@ enum Command {
     App(cluster::app::Args),
     /// Run this node's cluster service; normally started by systemd
     Serve(cluster::Serve),
+    /// A third machine that lets two nodes fail over without a shared disk
+    Witness(cluster::witness::Args),
     /// Agents for Pacemaker: fence nodes off a shared disk, keep a quorum disk
     Pacemaker(pacemaker::Args),
     /// Measure a disk, arbitration on it, and failover
@@ -176,6 +178,7 @@ impl Command {
             Self::Access(args) => args.run(context),
             Self::App(args) => args.run(context),
             Self::Serve(args) => args.run(context),
+            Self::Witness(args) => args.run(context),
             Self::Pacemaker(args) => args.run(context),
             Self::Bench(args) => args.run(context),
             Self::Target(args) => args.run(context),

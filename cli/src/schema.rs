@@ -79,6 +79,9 @@ const SCHEMAS: &[(&str, &str)] = &[
     schema!("sim-growth"),
     schema!("sim-times"),
     schema!("target-serve"),
+    schema!("witness-join"),
+    schema!("witness-list"),
+    schema!("witness-status"),
 ];
 
 /// `qctl schema`.

@@ -1,11 +1,11 @@
-//! `qctl cluster create`: a cluster begins, with one machine and one shared disk.
+//! `qctl cluster create`: a cluster begins, with one machine and its quorum disk.
 
 use super::disk::wwid_of;
 use super::disk_set;
 use super::host::Host;
 use super::listen::ListenArgs;
 use super::place::{self, Standing, TO_LEAVE, is_disk, taken};
-use super::start;
+use super::{start, witness};
 use crate::Context;
 use crate::arbitrate::setup::ProfileArg;
 use crate::disk::plan::{Consent, OVER_CONTENT};
@@ -15,6 +15,7 @@ use crate::output::{GOOD, Report};
 use crate::words::quoted;
 use quorum::service::admin::possible_name;
 use quorum::service::founding::{Founding, FoundingError, LocalNode, LogOnDisk};
+use quorum::service::hosted::DiskName;
 use quorum::service::node::{Seat, Status, is_out};
 use quorum::service::requests::NewDisk;
 use quorum_core::arbitration::Mode;
@@ -34,7 +35,9 @@ pub(super) struct Args {
     /// The cluster's name
     name: String,
     /// The shared disk, or each of three or five; every node has to see them
-    #[arg(long = "disk", value_name = "DISK", required = true)]
+    ///
+    /// Without it no shared disk is used: each node hosts a small quorum disk in a file.
+    #[arg(long = "disk", value_name = "DISK")]
     disks: Vec<String>,
     #[command(flatten)]
     listen: ListenArgs,
@@ -73,7 +76,7 @@ impl Args {
 
     /// Several disks are a set of different ones, before any is written.
     fn check_disks(&self, context: &Context) -> Result<(), Failure> {
-        if self.disks.len() == 1 {
+        if self.disks.len() <= 1 {
             return Ok(());
         }
         disk_set::check_size(self.disks.len())?;
@@ -139,7 +142,11 @@ impl Args {
             cluster: self.name,
             id: seat.cluster.clone(),
             node: status.seen_by,
-            disk: self.disks.join(", "),
+            disk: if self.disks.is_empty() {
+                seat.disk.clone()
+            } else {
+                self.disks.join(", ")
+            },
             wwid: status.disk.wwid,
             changed: false,
         })?;
@@ -160,6 +167,9 @@ impl Args {
         let founding = founding.map_err(failed)?;
         let label = founding.label();
         let mut logs = Vec::new();
+        if self.disks.is_empty() {
+            logs.push(witness::first_disk(context, &founding, &self.consent)?);
+        }
         for disk in &self.disks {
             logs.extend(make_log(
                 "cluster create",
@@ -308,6 +318,8 @@ impl Report for Created {
             changed,
             ..
         } = self;
+        let is_hosted = DiskName::parse(disk).is_some();
+        let disk = witness::short(disk);
         if !changed {
             return writeln!(
                 page,
@@ -321,6 +333,10 @@ impl Report for Created {
         writeln!(
             page,
             "next      qctl cluster invite | ssh OTHER qctl cluster join"
-        )
+        )?;
+        if is_hosted {
+            witness::write_warning(page, "note", node)?;
+        }
+        Ok(())
     }
 }

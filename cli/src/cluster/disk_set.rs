@@ -5,6 +5,7 @@
 
 use super::disk::{SEEN_WITHIN, empty_log, own_seat, refuse_unseen, wwid_of};
 use super::host::Host;
+use super::witness::short;
 use crate::Context;
 use crate::disk::plan::{Consent, OVER_CONTENT};
 use crate::exit::{Exit, Failure, Outcome};
@@ -205,7 +206,9 @@ pub(super) fn set_of(status: &Status) -> DiskSet {
 /// The disk of that name. One of the set is not opened: it may be dead.
 pub(super) fn identify(context: &Context, set: &DiskSet, name: &str) -> Result<NewDisk, Failure> {
     let mut list = set.list.iter();
-    if let Some(disk) = list.find(|disk| disk.disk == name || disk.wwid == name) {
+    if let Some(disk) = list
+        .find(|disk| [disk.disk.as_str(), disk.wwid.as_str(), short(&disk.disk)].contains(&name))
+    {
         return Ok(known(disk));
     }
     Ok(NewDisk {
@@ -362,9 +365,14 @@ pub(super) fn wait_for_set(
 
 /// The disks, a line each, behind this heading.
 pub(super) fn lines(set: &DiskSet, page: &mut dyn Write) -> io::Result<()> {
-    let width = set.list.iter().map(|one| one.disk.len()).max().unwrap_or(0);
+    let width = set
+        .list
+        .iter()
+        .map(|one| short(&one.disk).len())
+        .max()
+        .unwrap_or(0);
     for disk in &set.list {
-        write!(page, "{:10}{:width$}   ", "", disk.disk)?;
+        write!(page, "{:10}{:width$}   ", "", short(&disk.disk))?;
         match disk.state.as_str() {
             "not-responding" => write!(page, "{BAD}does not respond{BAD:#}"),
             "catching-up" => write!(page, "being added"),
@@ -400,7 +408,7 @@ pub(super) fn summary(set: &DiskSet) -> String {
 pub(super) fn next_steps(status: &Status) -> impl Iterator<Item = String> {
     let disks = status.disks.iter().flat_map(|set| &set.list);
     disks.filter(|one| one.state == "not-responding").map(|one| {
-        let disk = quoted(&one.disk);
+        let disk = quoted(short(&one.disk));
         if one.counts {
             format!("bring {disk} back. If it is gone for good: qctl cluster disk replace {disk} NEW")
         } else {

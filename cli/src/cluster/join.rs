@@ -4,15 +4,16 @@ use super::create::{local_node, not_a_node};
 use super::host::{Host, LOOK_MAX};
 use super::listen::{ListenArgs, lost_address};
 use super::place::{self, Standing, TO_LEAVE, taken};
-use super::start;
+use super::{start, witness};
 use crate::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{GOOD, Report};
 use quorum::service::comms::JoinError;
 use quorum::service::founding::request_admission;
+use quorum::service::hosted::DiskName;
 use quorum::service::invite::Token;
 use quorum::service::node::{DiskNames, OTHER_CLUSTER, Seat, Status};
-use quorum::service::requests::{Invitation, Invite, Reseat};
+use quorum::service::requests::{Invitation, Invite, InviteWitness, Reseat};
 use scsi::disk::Options;
 use serde_json::{Value, json};
 use std::io::{self, IsTerminal, Read, Write};
@@ -37,6 +38,9 @@ pub(super) struct InviteArgs {
     /// The new machine replaces this node, which is permanently gone
     #[arg(long, value_name = "NODE")]
     replaces: Option<String>,
+    /// For a witness, which joins with `qctl witness join`
+    #[arg(long, conflicts_with = "replaces")]
+    witness: bool,
     #[command(flatten)]
     host: Host,
 }
@@ -49,7 +53,11 @@ impl InviteArgs {
             for_ms,
             replaces: self.replaces,
         };
-        let invitation = self.host.ask(&invite, LOOK_MAX)?;
+        let invitation = if self.witness {
+            self.host.ask(&InviteWitness { for_ms }, LOOK_MAX)?
+        } else {
+            self.host.ask(&invite, LOOK_MAX)?
+        };
         context.output.report(&Invited(invitation))?;
         Ok(Exit::Done)
     }
@@ -178,6 +186,7 @@ impl Join {
         context.output.report(&Joined {
             seat,
             changed: false,
+            decides_alone: None,
         })?;
         Ok(Exit::Done)
     }
@@ -228,8 +237,11 @@ impl Join {
             return Err(taken(&seat.name, ", and hears none of its nodes", &next));
         }
         let known = kept.as_ref().map(|seat| seat.disk.clone());
+        let known = known.filter(|disk| DiskName::parse(disk).is_none());
         let known = known.filter(|disk| look_at_disk(context, disk, &admission.wwid).is_none());
         let wwid = admission.wwid.clone();
+        // With a third node the set is about to become three disks.
+        let is_second = admission.nodes.len() == 1;
         let named = DiskNames::read(&places.state)
             .unwrap_or_default()
             .0
@@ -249,6 +261,7 @@ impl Join {
         context.output.report(&Joined {
             seat,
             changed: true,
+            decides_alone: witness::decides_alone(&self.host).filter(|_| is_second),
         })?;
         Ok(Exit::Done)
     }
@@ -285,7 +298,7 @@ pub(super) fn not_let_in(why: &JoinError) -> Failure {
     }
 }
 
-fn token(context: &mut Context) -> Result<Token, Failure> {
+pub(super) fn token(context: &mut Context) -> Result<Token, Failure> {
     if io::stdin().is_terminal() {
         let what = "type the token that `qctl cluster invite` has printed, then Enter and Ctrl-D";
         context.output.message(what);
@@ -304,6 +317,10 @@ fn token(context: &mut Context) -> Result<Token, Failure> {
 /// A node without the disk is a member like any other, and cannot take the owner's place.
 fn look_at_disk(context: &Context, disk: &str, wwid: &str) -> Option<String> {
     use crate::disk::opening::{open, refuse_missing};
+    // Only the service can open a hosted disk, and `qctl status` reports one that does not respond.
+    if DiskName::parse(disk).is_some() {
+        return None;
+    }
     let found =
         refuse_missing(disk).and_then(|()| open(disk, &context.global, &Options::default()));
     let next = "until it sees the disk, this node cannot take the owner's place (--disk names it)";
@@ -349,6 +366,8 @@ pub(super) fn wait_for_membership(context: &mut Context, host: &Host) -> Result<
 struct Joined {
     seat: Seat,
     changed: bool,
+    /// The machine whose disk is the only one that votes.
+    decides_alone: Option<String>,
 }
 
 impl Report for Joined {
@@ -373,6 +392,8 @@ impl Report for Joined {
         writeln!(
             page,
             "{GOOD}{word:<9}{GOOD:#} {own_name} is a node of {name}"
-        )
+        )?;
+        let alone = self.decides_alone.as_deref();
+        alone.map_or(Ok(()), |host| witness::write_warning(page, "note", host))
     }
 }

@@ -64,7 +64,8 @@ impl ListenArgs {
         Ok(addresses)
     }
 
-    fn wanted(&self) -> Result<Vec<SocketAddr>, Failure> {
+    /// The addresses that were typed, or else the one that this host uses for others.
+    pub(super) fn wanted(&self) -> Result<Vec<SocketAddr>, Failure> {
         if self.addresses.is_empty() {
             let own = own_address().map_or_else(|| only(&addresses()), Ok)?;
             return Ok(vec![SocketAddr::new(own, comms::PORT)]);

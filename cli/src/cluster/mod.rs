@@ -7,6 +7,7 @@
 //! | [`create`], [`join`] | a cluster begins, and grows |
 //! | [`place`], [`listen`] | the place that a machine has already; its name and addresses |
 //! | [`recover`] | it begins again from one copy of its database, or does without its disk |
+//! | [`witness`] | a third machine that hosts a quorum disk |
 //! | [`disk`] | it goes to another quorum disk |
 //! | [`hold`] | nobody touches its groups while a switch or an array is serviced |
 //! | [`start`], [`figures`] | the service as a process, and its metrics |
@@ -73,6 +74,7 @@ mod times;
 mod units;
 mod watch;
 pub(crate) mod why;
+pub(crate) mod witness;
 
 pub(crate) use remote::Redirection;
 pub(crate) use start::Serve;

@@ -2,13 +2,14 @@
 
 use super::create::{not_a_node, wait_for_owner};
 use super::host::{Host, LOOK_MAX};
-use super::start;
+use super::{start, witness};
 use crate::Context;
 use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure};
 use crate::log::cluster::{Rest, make_log};
 use crate::output::{GOOD, Report, WARN};
 use quorum::service::founding::Recovery;
+use quorum::service::hosted::DiskName;
 use quorum::service::requests::{GiveUpDisks, GoAlone, ReturnToCluster};
 use quorum_core::ids::Position;
 use serde_json::{Value, json};
@@ -138,15 +139,20 @@ impl Args {
             context.output.message(what);
         }
         let label = recovery.label();
-        let made = make_log(
-            "cluster recover",
-            &self.disk.clone().unwrap_or_else(|| recovery.disk()),
-            (&label.cluster, label.id),
-            &label.times,
-            &consent,
-            Rest::Stays,
-            context,
-        )?;
+        let disk = self.disk.clone().unwrap_or_else(|| recovery.disk());
+        let made = if DiskName::parse(&disk).is_some() {
+            Some(witness::recovered_disk(&recovery, &consent)?)
+        } else {
+            make_log(
+                "cluster recover",
+                &disk,
+                (&label.cluster, label.id),
+                &label.times,
+                &consent,
+                Rest::Stays,
+                context,
+            )?
+        };
         let Some(log) = made else {
             return Ok(Exit::Done);
         };

@@ -3,6 +3,7 @@
 use super::advice::{headline, next_steps};
 use super::host::Host;
 use super::printed::{Printed, failures};
+use super::witness::Noted;
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, FAINT, GOOD, Report, STRONG};
@@ -41,10 +42,10 @@ impl Args {
             }
             let exit = if status.healthy { Exit::Done } else { Exit::No };
             if !self.watch {
-                context.output.report(&Page(status, printed))?;
+                context.output.report(&self.noted(status, printed))?;
                 return Ok(exit);
             }
-            context.output.page(&Page(status, printed.clone()))?;
+            context.output.page(&self.noted(status, printed.clone()))?;
             if context.output.is_closed() {
                 return Ok(exit);
             }
@@ -62,6 +63,11 @@ impl Args {
             }
             std::thread::sleep(AGAIN);
         }
+    }
+
+    fn noted(&self, status: Status, printed: Printed) -> Noted<Page> {
+        let disk = status.disk.name.clone();
+        Noted::new(Page(status, printed), &self.host, &disk)
     }
 }
 

@@ -40,4 +40,5 @@ mod troubleshooting;
 mod typed;
 mod virtual_server;
 mod watching;
+mod witness;
 mod world;

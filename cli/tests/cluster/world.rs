@@ -348,7 +348,12 @@ impl World {
     ) -> Said {
         let args = ["cluster", "join", "--name", name];
         let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
-        let mut join = self.qctl(host, &[&args[..], &addresses].concat());
+        self.run_with_token(host, &[&args[..], &addresses].concat(), token)
+    }
+
+    /// As [`Self::run`], with this token on standard input.
+    pub(crate) fn run_with_token(&self, host: &str, args: &[&str], token: &str) -> Said {
+        let mut join = self.qctl(host, args);
         let mut join = join.stdin(Stdio::piped()).spawn().unwrap();
         // Whoever refuses its arguments may not have read it.
         let _ended = writeln!(join.stdin.take().unwrap(), "{token}");
@@ -453,6 +458,7 @@ impl World {
     /// Kills everything that runs on this host, as a power cut would.
     pub(crate) fn kill_host(&self, host: &str) {
         let mut processes: Vec<Pid> = self.service(host).into_iter().collect();
+        processes.extend(listener(&self.file(host).join("run/witness/witness.sock")));
         for monitor in self.monitors(host).iter().filter_map(|one| listener(one)) {
             processes.push(monitor);
             processes.extend(below(monitor));

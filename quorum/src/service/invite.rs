@@ -232,6 +232,7 @@ struct Invitation {
     used_by: Option<Fingerprint>,
     /// The node whose place the new one takes.
     replaces: Option<String>,
+    is_for_witness: bool,
 }
 
 /// Without their hashes.
@@ -271,6 +272,7 @@ impl Invitations {
             open_until: now + open_for,
             used_by: None,
             replaces: None,
+            is_for_witness: false,
         };
         known.insert(random::sha256(&secret.0), invitation);
         Ok(Token {
@@ -312,6 +314,21 @@ impl Invitations {
         if let Some(invitation) = known.get_mut(&random::sha256(&token.secret.0)) {
             invitation.replaces = Some(node);
         }
+    }
+
+    /// This invitation admits a witness, and no node.
+    pub(super) fn reserve_for_witness(&self, token: &Token) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(invitation) = known.get_mut(&random::sha256(&token.secret.0)) {
+            invitation.is_for_witness = true;
+        }
+    }
+
+    /// Whether this machine has shown an invitation that is still valid, for a witness or else for a node.
+    pub(super) fn allows(&self, now: Instant, machine: Fingerprint, as_witness: bool) -> bool {
+        self.known(now).values().any(|one| {
+            one.used_by == Some(machine) && one.open_until > now && one.is_for_witness == as_witness
+        })
     }
 
     /// The node whose place this new one may take.

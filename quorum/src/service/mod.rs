@@ -6,6 +6,7 @@
 //! | `identity` | a node's key, by which the others know it |
 //! | `invite` | how a new node and the cluster come to trust each other |
 //! | `comms` | heartbeats and records between the nodes |
+//! | `hosted` | quorum disks that nodes and witnesses keep in a file |
 //! | [`requests`] | all that can be asked of a node's service |
 //! | [`documents`] | what it answers with |
 //! | [`admin`] | HTTP and JSON on a Unix socket, and its client |
@@ -33,6 +34,8 @@ pub mod events;
 mod files;
 #[cfg(feature = "cluster")]
 pub mod founding;
+#[cfg(feature = "cluster")]
+pub mod hosted;
 #[cfg(feature = "cluster")]
 pub mod identity;
 #[cfg(feature = "cluster")]

@@ -50,7 +50,7 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         let object: Vec<&str> = key.names().take(2).collect();
-        let exists = ["types", "alerts", "access", "tokens"].contains(&object[0])
+        let exists = ["types", "alerts", "access", "tokens", "witnesses"].contains(&object[0])
             || has(self.database, &object.join("/"));
         exists.then_some(field).ok_or_else(|| {
             let text = format!("there is no {}", object.join("/"));

@@ -250,6 +250,7 @@ pub fn form_of(key: &str) -> Option<Field> {
         ["access", "https", last] => ("access", last),
         ["tokens", _, last] => ("tokens", last),
         ["groups", _, "resources", _, last] => ("resources", last),
+        ["witnesses", _, "disk"] => return Some(people("disk", Form::Text(DISK_NAME_MAX))),
         ["groups", _, "resources", _, "parameters", _] | ["alerts", _, "parameters", _] => {
             return Some(people("parameters", Form::Text(TEXT_BYTES_MAX)));
         }

@@ -20,7 +20,7 @@ mod host;
 
 mod records;
 mod roster;
-mod tls;
+pub(super) mod tls;
 
 pub use beats::{Beat, BeatEvent, Beats, Outgoing};
 pub use guest::{Guest, JoinError, join};

@@ -46,10 +46,23 @@ pub(super) fn server(
     roster: Arc<Roster>,
     invitations: Option<Invitations>,
 ) -> Result<QuicServerConfig, Text> {
+    let admits = move |key| {
+        let is_inviting = |open: &Invitations| open.any(now());
+        roster.number(key).is_some() || invitations.as_ref().is_some_and(is_inviting)
+    };
+    let config = server_config(identity, protocols, admits)?;
+    QuicServerConfig::try_from(config).map_err(|error| error.to_string())
+}
+
+/// The same for any transport. Only a key that `admits` accepts gets through the handshake.
+pub(in crate::service) fn server_config(
+    identity: &Identity,
+    protocols: &[&[u8]],
+    admits: impl Fn(Fingerprint) -> bool + Send + Sync + 'static,
+) -> Result<rustls::ServerConfig, Text> {
     let provider = provider();
     let callers = Callers {
-        roster,
-        invitations,
+        admits: Box::new(admits),
         algorithms: provider.signature_verification_algorithms,
     };
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
@@ -62,7 +75,7 @@ pub(super) fn server(
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
-    QuicServerConfig::try_from(config).map_err(|error| error.to_string())
+    Ok(config)
 }
 
 /// The side that calls: it talks to the node of this fingerprint only, in one of these protocols.
@@ -71,6 +84,16 @@ pub(super) fn client(
     protocols: &[&[u8]],
     wanted: Fingerprint,
 ) -> Result<QuicClientConfig, Text> {
+    let config = client_config(identity, protocols, wanted)?;
+    QuicClientConfig::try_from(config).map_err(|error| error.to_string())
+}
+
+/// The same for any transport.
+pub(in crate::service) fn client_config(
+    identity: &Identity,
+    protocols: &[&[u8]],
+    wanted: Fingerprint,
+) -> Result<rustls::ClientConfig, Text> {
     let provider = provider();
     let called = Called {
         wanted,
@@ -86,7 +109,7 @@ pub(super) fn client(
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
-    QuicClientConfig::try_from(config).map_err(|error| error.to_string())
+    Ok(config)
 }
 
 /// Who is at the other end, and what for. None from a peer that showed nothing, which no handshake lets through.
@@ -103,11 +126,15 @@ pub(super) fn who(connection: &quinn::Connection) -> Option<(Fingerprint, Vec<u8
     Some((fingerprint, handshake.protocol?))
 }
 
-#[derive(Debug)]
 struct Callers {
-    roster: Arc<Roster>,
-    invitations: Option<Invitations>,
+    admits: Box<dyn Fn(Fingerprint) -> bool + Send + Sync>,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl std::fmt::Debug for Callers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Callers").finish_non_exhaustive()
+    }
 }
 
 impl ClientCertVerifier for Callers {
@@ -121,13 +148,7 @@ impl ClientCertVerifier for Callers {
         _more: &[CertificateDer<'_>],
         _today: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let known = self.roster.number(Fingerprint::of(certificate)?).is_some();
-        let invited = || {
-            self.invitations
-                .as_ref()
-                .is_some_and(|open| open.any(now()))
-        };
-        if known || invited() {
+        if (self.admits)(Fingerprint::of(certificate)?) {
             Ok(ClientCertVerified::assertion())
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())

@@ -408,7 +408,8 @@ fn open(
         chap_file: seat.chap_file.as_deref(),
         ..Options::default()
     };
-    let mut disk = scsi::disk::open(&seat.disk, &options).map_err(|why| why.to_string())?;
+    let disk = crate::service::hosted::open(&seat.disk, &options, seat.cluster.1, seat.node);
+    let mut disk = disk.map_err(|why| why.to_string())?;
     let device = disk.paths.iter_mut().find_map(|path| path.device.take());
     let device = device.ok_or("no path to the disk reads and writes blocks by itself")?;
     let whole = Lun::open(device, command_bound).map_err(|why| why.to_string())?;

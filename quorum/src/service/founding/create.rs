@@ -60,6 +60,19 @@ impl Founding {
         &self.label
     }
 
+    /// Writes the log to a quorum disk that this node hosts in its state folder.
+    ///
+    /// # Errors
+    /// With SCSI-2, which allows only one disk, or when the file cannot be written.
+    pub fn prepare_own_disk(&self) -> Result<LogOnDisk, FoundingError> {
+        if self.mode != Mode::Persistent {
+            let why = "a quorum disk that a node hosts uses persistent reservations, not SCSI-2";
+            return Err(FoundingError::Invalid(why.to_owned()));
+        }
+        let LocalNode { name, listen, .. } = &self.node;
+        super::hosted::prepare(&self.places, &self.label, name, listen)
+    }
+
     /// Makes this machine the cluster's first node. Its service takes the disk when it starts.
     ///
     /// # Errors

@@ -6,6 +6,9 @@
 //! | join | [`join`]; or [`request_admission`] and [`LocalNode::seat`], to inspect the answer first |
 //! | recover | [`Recovery::new`], [`prepare_disk`], [`Recovery::finish`] |
 //!
+//! A cluster without shared storage calls [`Founding::prepare_own_disk`] or [`Recovery::prepare_own_disk`] in place of
+//! [`prepare_disk`].
+//!
 //! Each leaves a key and a [`Seat`] in the node's [`Places`], and [`Service::open`](super::node::Service::open) starts
 //! from those. Nothing here starts a service or asks a person.
 //!
@@ -17,6 +20,7 @@
 
 mod create;
 mod disk;
+mod hosted;
 mod join;
 mod recover;
 

@@ -114,6 +114,15 @@ impl Recovery {
         &self.label
     }
 
+    /// Writes the new log to the quorum disk that this node hosts, in place of what that holds.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn prepare_own_disk(&self) -> Result<LogOnDisk, FoundingError> {
+        let (name, listen) = (&self.seat.own_name, &self.seat.listen);
+        super::hosted::prepare(&self.places, &self.label, name, listen)
+    }
+
     /// Makes the new log this node's. Start the service next, and send it
     /// [`ReturnToCluster`](crate::service::requests::ReturnToCluster) with `alone`, so that it does not wait for a
     /// network link to nodes that are stopped.

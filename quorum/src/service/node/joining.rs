@@ -115,6 +115,9 @@ impl Service {
 
     /// A new node has shown a good invitation.
     pub(super) fn welcome(&mut self, guest: Guest) {
+        let Some(guest) = self.unless_witness(guest) else {
+            return;
+        };
         let RejoinRequest {
             request,
             belongs_to,

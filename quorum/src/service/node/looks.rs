@@ -4,9 +4,9 @@ use super::people::only_root;
 use super::{Service, clock, networks, secrets, view};
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{
-    ExportConfig, GetAccess, GetCheck, GetConfig, GetEvents, GetMetrics, GetNetworks, GetPulse,
-    GetStatus, GetWaiting, PlanDiskFails, PlanNetworkFails, PlanNodeFails, SeeDisk, Waits,
-    WatchConfig,
+    ExportConfig, GetAccess, GetCheck, GetConfig, GetEvents, GetHostedDisks, GetMetrics,
+    GetNetworks, GetPulse, GetStatus, GetWaiting, PlanDiskFails, PlanNetworkFails, PlanNodeFails,
+    SeeDisk, Waits, WatchConfig,
 };
 use quorum_core::change::code;
 use quorum_core::ids::Position;
@@ -34,6 +34,8 @@ impl Service {
         } else if ask.is::<GetNetworks>() {
             let (node, me) = (self.node.picture(), self.me);
             ask.reply.look(move || networks::documents(&node, me));
+        } else if ask.is::<GetHostedDisks>() {
+            ask.reply.answer(self.hosted_disks());
         } else if ask.is::<GetMetrics>() {
             let metrics = self.metrics(clock());
             ask.reply.look(metrics);
@@ -65,7 +67,8 @@ impl Service {
             self.seat.clone(),
             self.disks.custody.proof(),
         );
-        let (troubles, sees_secrets) = (self.troubles(), ask.who.is_operator());
+        let (mut troubles, sees_secrets) = (self.troubles(), ask.who.is_operator());
+        troubles.extend(self.hosted_troubles());
         ask.reply.look(move || {
             let mut status = view::status(&node, &seat, now, proof, troubles);
             if !sees_secrets {
@@ -138,6 +141,13 @@ impl Service {
             Err(Problem::new(code::USAGE, what, next))
         };
         match supposed {
+            Ok((text, WhatIf::NodeFails(failing)))
+                if self
+                    .decides_alone()
+                    .is_some_and(|disk| disk.host == failing) =>
+            {
+                ask.reply.answer(self.plan_without_decider(text, &failing));
+            }
             Ok((text, what)) => {
                 let (node, times, now) = (self.node.picture(), self.times, clock());
                 ask.reply

@@ -28,6 +28,7 @@ mod failures;
 mod fitness;
 mod followed;
 mod held;
+mod hosting;
 mod inquiries;
 mod joining;
 mod late;
@@ -187,6 +188,7 @@ pub struct Service {
     // The quorum disks.
     disks: Disks,
     sights: Sights,
+    hosting: hosting::Hosting,
 
     // Changes of address.
     /// Those that are to be elsewhere, and since when.
@@ -243,6 +245,7 @@ impl Service {
             }
             self.ask_node();
             self.mind_seat();
+            self.mind_hosted_disks();
             let clock = clock();
             if self.node.next_deadline().is_some_and(|due| clock.at >= due) {
                 self.node.tick(clock);

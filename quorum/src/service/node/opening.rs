@@ -11,6 +11,7 @@ use super::duplicates::Duplicates;
 use super::fitness::Fitness;
 use super::followed::Follower;
 use super::held::Held;
+use super::hosting::Hosting;
 use super::lives::Lives;
 use super::monitors::{Monitors, Surroundings};
 use super::parts::{Callers, Net, Resources, Stored};
@@ -90,6 +91,8 @@ impl Service {
         for notice in &notices {
             journal.tell(telling::of_store(notice));
         }
+        let (database, arbitration) = (copy.database(), times.arbitration);
+        let hosting = Hosting::start(places, &seat, arbitration, &identity, database, &journal)?;
         let (letters, mailbox) = channel();
         let own_disk = disk::Seat {
             disk: seat.disk.clone(),
@@ -240,6 +243,7 @@ impl Service {
             },
             disks,
             sights: Sights::default(),
+            hosting,
             alerts,
             journal,
             identity,

@@ -10,7 +10,8 @@ use crate::host::now;
 use crate::service::admin::{Ask, Envelope, Outcome, Problem, Reply, Verb as Method};
 use crate::service::comms::Guest;
 use crate::service::requests::{
-    ForgetCluster, GiveUpDisks, GoAlone, Invite, PlanConfig, Reseat, ReturnToCluster, Terms,
+    ForgetCluster, GiveUpDisks, GoAlone, Invite, InviteWitness, PlanConfig, Reseat,
+    ReturnToCluster, Terms,
 };
 use quorum_core::Instant;
 use quorum_core::change::{Change, Verb, code};
@@ -172,6 +173,9 @@ impl Service {
             Method::Post if ask.is::<Invite>() && !self.node.has_left() => {
                 ask.with(|ask, invite| self.invite(ask, invite));
             }
+            Method::Post if ask.is::<InviteWitness>() && !self.node.has_left() => {
+                ask.with(|ask, invite| self.invite_witness(ask, &invite));
+            }
             Method::Post if ask.is::<ForgetCluster>() => self.forget_cluster(ask),
             Method::Post if ask.is::<ReturnToCluster>() => {
                 ask.with(|ask, wish| self.return_to_cluster(ask, &wish));
@@ -198,7 +202,7 @@ impl Service {
         match of_access.unwrap_or_else(|| change(&ask)) {
             Ok((verb, goal)) => match self.wanted_by(&verb) {
                 Ok(Some(wanted)) => self.ask_beforehand(ask, wanted),
-                Ok(None) => self.make(ask, verb, goal, Vec::new()),
+                Ok(None) => self.make_when_disks_allow(ask, verb, goal),
                 Err(problem) => ask.reply.fail(problem),
             },
             Err(problem) => ask.reply.fail(problem),

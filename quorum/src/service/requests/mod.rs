@@ -22,6 +22,7 @@ mod routes;
 #[cfg(feature = "cluster")]
 mod seat;
 mod support;
+mod witnesses;
 
 pub use access::{
     Access, Caller, CloseAccess, GetAccess, GetDescription, Grant, GrantAccess, Listening, LogIn,
@@ -62,6 +63,7 @@ pub use support::{
     AlertTest, DestroyCluster, Destruction, FailedOutput, GetOutput, GetReport, SupportReport,
     TestAlerts,
 };
+pub use witnesses::{GetHostedDisks, HostedDisk, HostedDisks, InviteWitness};
 
 use super::documents::{Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status};
 use routes::SchemaOf;
@@ -136,6 +138,7 @@ requests! {
     Get    "/metrics"                             GetMetrics       => Metrics;
     Get    "/waiting"                             GetWaiting       => Waits;
     Get    "/disk"                                SeeDisk          => BTreeMap<String, String>;
+    Get    "/hosted-disks"                        GetHostedDisks   => HostedDisks;
     Get    "/plan/node-fails/{node}"              PlanNodeFails    => Plan;
     Get    "/plan/network-fails/{network}"        PlanNetworkFails => Plan;
     Get    "/plan/disk-fails"                     PlanDiskFails    => Plan;
@@ -194,6 +197,7 @@ requests! {
     Post   "/cluster/disks"                       WantDisks        => Changed;
     Post   "/cluster/give-up"                     GiveUpDisks      => GivenUp;
     Post   "/cluster/invite"                      Invite           => Invitation;
+    Post   "/cluster/invite-witness"              InviteWitness    => Invitation;
     Post   "/cluster/forget"                      ForgetCluster    => Forgotten;
     Post   "/cluster/return"                      ReturnToCluster  => Returned;
     Post   "/cluster/alone"                       GoAlone          => WentAlone;

@@ -44,6 +44,7 @@ const RULES: &[Rule] = &[
     look::<super::GetStatus>(),
     look::<super::GetPulse>(),
     look::<super::GetNetworks>(),
+    look::<super::GetHostedDisks>(),
     look::<super::GetCheck>(),
     look::<super::GetMetrics>(),
     look::<super::GetWaiting>(),

@@ -101,7 +101,9 @@ fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
         chap_file: seat.chap_file.as_deref(),
         ..Options::default()
     };
-    let mut disk = scsi::disk::open(&seat.disk, &options).map_err(|why| why.to_string())?;
+    let cluster = seat.id().ok_or("the seat has no cluster id")?;
+    let disk = crate::service::hosted::open(&seat.disk, &options, cluster, seat.number());
+    let mut disk = disk.map_err(|why| why.to_string())?;
     if seat.mode() == Some(Mode::Spc2) {
         // Its owner's reservation keeps everybody else from reading.
         return Ok((disk.identity.wwid.clone(), Duration::ZERO));

@@ -1,0 +1,153 @@
+//! Clusters without a shared disk: the nodes a and b host one each, and c is the witness.
+
+use crate::world::{Said, World, until};
+use serde_json::Value;
+
+fn two_nodes() -> World {
+    let world = World::new();
+    let address = format!("--address={}", world.address("a"));
+    let create = ["cluster", "create", "alpha", "--name=a", &address];
+    let created = world.run("a", &create).done();
+    assert!(created["disk"].as_str().unwrap().starts_with("node:a@"));
+    assert_eq!(world.run("a", &create).done()["changed"], false);
+    world.join("b", "b", &world.invite("a", &[])).done();
+    world
+}
+
+fn join_witness(world: &World, name: &str, token: &str) -> Said {
+    let address = format!("--address={}", world.address("c"));
+    world.run_with_token("c", &["witness", "join", "--name", name, &address], token)
+}
+
+fn hosted(world: &World, host: &str) -> Value {
+    world.run(host, &["witness", "list"]).done()
+}
+
+#[test]
+fn an_invitation_admits_only_its_own_kind_of_machine() {
+    let world = two_nodes();
+    assert_eq!(hosted(&world, "b")["decides_alone"], "a");
+    let status = world.run("c", &["witness", "status"]);
+    status.refused(2, "not a witness");
+    let for_witness = world.invite("b", &["--witness"]);
+    let as_node = world.join("c", "c", &for_witness);
+    as_node.refused(107, "for a witness");
+    join_witness(&world, "c", &world.invite("b", &[])).refused(107, "for a node");
+    let for_witness = world.invite("b", &["--witness"]);
+    join_witness(&world, "a", &for_witness).refused(107, "has a node a already");
+    join_witness(&world, "c", &for_witness).done();
+    until("both nodes to reach the witness", || {
+        (world.run("c", &["witness", "status"]).code == 0).then_some(())
+    });
+    world.run("b", &["cluster", "check"]);
+}
+
+#[test]
+fn a_survivor_recovers_on_its_own_disk_when_the_deciding_node_is_lost() {
+    let world = two_nodes();
+    world.create_witness("a", "web").done();
+    world.run("a", &["group", "move", "web", "b"]).done();
+    settles_on(&world, "b", &["a"]);
+    let plan = world.run("b", &["plan", "node-fails", "a"]).done();
+    assert_eq!(plan["groups"][0]["to"], Value::Null, "{plan}");
+    assert!(plan.to_string().contains("witness"), "{plan}");
+    world.kill_host("a");
+    until("b to be without an owner", || {
+        let status = world.run("b", &["status"]).document;
+        (status["role"] == "seeking").then_some(())
+    });
+    let recover = ["cluster", "recover", "--without=a", "--yes"];
+    world.run("b", &recover[..3]).refused(107, "would give up");
+    world.run("b", &recover).done();
+    assert!(world.runs_on("web").starts_with("b "));
+    assert_eq!(hosted(&world, "b")["decides_alone"], "b");
+}
+
+/// Waits until exactly the disks of these machines vote, and every disk has the log.
+fn settles_on(world: &World, host: &str, voters: &[&str]) {
+    until("the set of disks to settle", || {
+        let set = &world.run(host, &["status"]).document["disks"];
+        let mut list = set["list"].as_array()?.iter();
+        let is_well = list.all(|disk| disk["state"] == "current" || disk["state"] == "spare");
+        let hosted = hosted(world, host);
+        let disks = hosted["disks"].as_array()?.iter();
+        let votes = disks.filter(|disk| disk["role"] == "votes");
+        let votes: Vec<&str> = votes.filter_map(|disk| disk["host"].as_str()).collect();
+        (is_well && set["changing"] == false && votes == voters).then_some(())
+    });
+}
+
+#[test]
+fn a_planned_stop_moves_the_decision_to_the_other_node() {
+    let world = two_nodes();
+    world.create_witness("a", "web").done();
+    settles_on(&world, "a", &["a"]);
+    world.run("a", &["node", "leave"]).done();
+    assert_eq!(hosted(&world, "a")["decides_alone"], "b");
+    world.kill_host("a");
+    world.run("b", &["config", "set", "apps/x=1"]).done();
+    assert!(world.runs_on("web").starts_with("b "));
+}
+
+#[test]
+fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
+    let world = two_nodes();
+    join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
+    world.create_witness("a", "web").done();
+    let all = ["a", "b", "c"];
+    settles_on(&world, "a", &all);
+    let file = world.file("c/state/witness/quorum-disk");
+    let backup = std::fs::read(&file).unwrap();
+
+    world.kill_host("c");
+    world.run("a", &["config", "set", "apps/c=1"]).done();
+    until("the lost witness to be reported", || {
+        let status = world.run("b", &["status"]).document;
+        let is_lost = status["disks"]["may_fail"] == 0;
+        is_lost.then_some(())
+    });
+    let witness = world.watch("c", &["witness", "serve"]);
+    settles_on(&world, "b", &all);
+
+    // The witness comes back with the file from before that change, and must get the whole log again.
+    drop(witness);
+    until("the lost witness to be reported", || {
+        let status = world.run("b", &["status"]).document;
+        (status["disks"]["may_fail"] == 0).then_some(())
+    });
+    std::fs::write(&file, backup).unwrap();
+    join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
+    let log = std::fs::read_to_string(world.file("c/state/witness/service.log")).unwrap();
+    assert!(log.contains("it was emptied"), "{log}");
+    settles_on(&world, "b", &all);
+
+    for (lost, left) in [("a", "b"), ("b", "a")] {
+        world.kill_host(lost);
+        let key = format!("apps/{lost}=1");
+        world.run(left, &["config", "set", &key]).done();
+        until("the group to run on the survivor", || {
+            world.runs_on("web").starts_with(left).then_some(())
+        });
+        world.run(lost, &["cluster", "start"]).done();
+        settles_on(&world, left, &all);
+        until("the disk of the returned node to be written", || {
+            let status = world.run(lost, &["status"]);
+            (status.code == 0).then_some(())
+        });
+    }
+    let kept = world
+        .run("b", &["config", "list", "apps"])
+        .done()
+        .to_string();
+    for key in ["apps/a", "apps/b", "apps/c"] {
+        assert!(kept.contains(key), "{kept}");
+    }
+    let mut instances = world.instances("web");
+    let runs = instances.len();
+    instances.sort();
+    instances.dedup();
+    assert_eq!(instances.len(), runs, "two instances ran at the same time");
+
+    world.run("a", &["witness", "remove", "c"]).done();
+    settles_on(&world, "a", &["a"]);
+}

@@ -1,0 +1,28 @@
+//! Preparing the quorum disk that this machine hosts itself.
+
+use super::{FoundingError, LogLabel, LogOnDisk};
+use crate::service::hosted::{DiskName, HostKind, Label, Unit};
+use crate::service::identity::Identity;
+use crate::service::node::Places;
+use std::net::SocketAddr;
+
+/// Writes an empty log to this node's own file, in place of whatever that held.
+pub(super) fn prepare(
+    places: &Places,
+    label: &LogLabel,
+    node: &str,
+    listen: &[SocketAddr],
+) -> Result<LogOnDisk, FoundingError> {
+    let host = Identity::open_or_make(&places.config)?.fingerprint();
+    let label = Label {
+        cluster: label.cluster.clone(),
+        id: label.id,
+        times: label.times,
+        host,
+    };
+    Ok(LogOnDisk {
+        wwid: Unit::format(places, &label).map_err(FoundingError::state(places))?,
+        disk: DiskName::new(HostKind::Node, node, listen, host).to_string(),
+        bytes: None,
+    })
+}

@@ -1,0 +1,54 @@
+//! Quorum disks that nodes and witnesses host in a file, so that a cluster needs no shared storage.
+//!
+//! ```text
+//!   contender ─► client ── TLS over TCP, SCSI commands inside ──► server ─► unit ─► file
+//!                   └───────── the node's own disk ───────────────────────────┘
+//! ```
+//!
+//! | file | job |
+//! |---|---|
+//! | `name` | how the database names such a disk |
+//! | `file`, `marks` | the bytes on the local file system, and how a copy of them is detected |
+//! | `unit` | the logical unit: reservations, barriers, flushes |
+//! | `roster` | which keys may use a disk |
+//! | `wire`, `server`, `link` | the protocol and its two ends |
+//! | `client` | such a disk as a [`scsi::disk::Disk`] |
+//! | `probes` | which of these disks respond |
+//! | `policy` | which of them vote |
+//! | [`witness`] | a machine that hosts a disk and nothing else |
+//!
+//! Invariants:
+//! * a node is one nexus, derived from the key that it proved in the handshake;
+//! * data and registrations are flushed before GOOD;
+//! * a command that was sent before a barrier is not executed after it, unless its sender is still waiting and sends
+//!   it again;
+//! * a file that is not the one this machine last wrote is replaced by an empty log, unless it is the only disk.
+
+mod client;
+mod file;
+mod link;
+mod marks;
+mod name;
+pub(super) mod policy;
+mod probes;
+mod roster;
+mod server;
+#[cfg(test)]
+mod tests;
+mod unit;
+mod wire;
+pub mod witness;
+
+pub(super) use client::{Caller, open};
+pub use name::{DiskName, HostKind};
+pub(super) use probes::Probes;
+pub(super) use roster::{Member, Roster};
+pub(super) use server::Server;
+pub(super) use unit::{Label, Unit};
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// A panic in any thread ends the service, so a poisoned lock is never used for long.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

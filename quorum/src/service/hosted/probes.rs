@@ -1,0 +1,109 @@
+//! Asks hosted disks whether they respond, each from a thread of its own. The question is the roster, which is how
+//! witnesses learn it.
+
+use super::client::{Caller, reason};
+use super::link::Link;
+use super::lock;
+use super::name::DiskName;
+use super::roster::Roster;
+use super::wire::Request;
+use crate::service::identity::Fingerprint;
+use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// The pause after an answer, and after a failure.
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
+
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// The probes of one node. Dropping it ends their threads.
+pub(in crate::service) struct Probes {
+    caller: Arc<Caller>,
+    running: BTreeMap<Fingerprint, (SyncSender<()>, Arc<Mutex<Probe>>)>,
+}
+
+struct Probe {
+    roster: Roster,
+    /// None before the first result. A failure has the time since which it has lasted.
+    result: Option<Result<(), (Instant, String)>>,
+}
+
+impl Probes {
+    pub(in crate::service) const fn new(caller: Arc<Caller>) -> Self {
+        Self {
+            caller,
+            running: BTreeMap::new(),
+        }
+    }
+
+    /// Probes these disks and no others, each with its roster. It waits for nothing.
+    pub(in crate::service) fn watch(&mut self, disks: Vec<(DiskName, Roster)>) {
+        self.running
+            .retain(|key, _| disks.iter().any(|(name, _)| name.fingerprint == *key));
+        for (name, roster) in disks {
+            if let Some((wake, probe)) = self.running.get(&name.fingerprint) {
+                let mut probe = lock(probe);
+                if probe.roster.differs_from(&roster) {
+                    let _woken_already = wake.try_send(());
+                }
+                probe.roster = roster;
+                continue;
+            }
+            let (key, result) = (name.fingerprint, None);
+            let probe = Arc::new(Mutex::new(Probe { roster, result }));
+            let (wake, woken) = sync_channel(1);
+            let (link, shared) = (
+                Link::new(Arc::clone(&self.caller), name),
+                Arc::clone(&probe),
+            );
+            let thread = std::thread::Builder::new().name("qctl-probe".into());
+            // Without a thread the next call tries again.
+            if thread.spawn(move || run(link, &shared, &woken)).is_ok() {
+                self.running.insert(key, (wake, probe));
+            }
+        }
+    }
+
+    /// Whether the first probe of this host has ended.
+    pub(in crate::service) fn has_result(&self, host: Fingerprint) -> bool {
+        let probe = self.running.get(&host);
+        probe.is_some_and(|(_, probe)| lock(probe).result.is_some())
+    }
+
+    /// Whether the disk of this host answered the last probe.
+    pub(in crate::service) fn responds(&self, host: Fingerprint) -> bool {
+        let probe = self.running.get(&host);
+        probe.is_some_and(|(_, probe)| matches!(lock(probe).result, Some(Ok(()))))
+    }
+
+    /// Why it has not, if that has lasted this long.
+    pub(in crate::service) fn failure(
+        &self,
+        host: Fingerprint,
+        lasted: Duration,
+    ) -> Option<String> {
+        let result = lock(&self.running.get(&host)?.1).result.clone()?;
+        let (since, why) = result.err()?;
+        (since.elapsed() >= lasted).then_some(why)
+    }
+}
+
+fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
+    loop {
+        let roster = serde_json::to_vec(&lock(probe).roster).unwrap_or_default();
+        let asked = Instant::now();
+        let answer = link.ask(&Request::Roster(roster), asked + ANSWER_MAX);
+        let pause = answer.as_ref().map_or(PAUSE_AFTER_FAILURE, |_| PAUSE);
+        let mut probe = lock(probe);
+        let failed = probe.result.take().and_then(Result::err);
+        let since = failed.map_or(asked, |(since, _)| since);
+        probe.result = Some(answer.map(drop).map_err(|why| (since, reason(why))));
+        drop(probe);
+        if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
+            return;
+        }
+    }
+}

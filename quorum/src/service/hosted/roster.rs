@@ -1,0 +1,48 @@
+//! Which keys may use a hosted disk.
+
+use crate::service::identity::Fingerprint;
+use quorum_core::ids::Position;
+use serde::{Deserialize, Serialize};
+
+/// What the host of a disk has to know of its cluster. A node takes it from its database, a witness from the nodes.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(in crate::service) struct Roster {
+    /// The epoch and the place of the database that it was taken from.
+    pub(in crate::service) position: (u64, u64),
+    pub(in crate::service) nodes: Vec<Member>,
+    /// This disk belongs to the set that decides.
+    pub(in crate::service) votes: bool,
+    /// It is the whole set, so nothing could refill it if it were emptied.
+    pub(in crate::service) is_only_disk: bool,
+}
+
+/// A node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(in crate::service) struct Member {
+    pub(in crate::service) name: String,
+    pub(in crate::service) fingerprint: String,
+}
+
+impl Roster {
+    /// A roster for a disk without a vote.
+    pub(in crate::service) const fn new(position: Position, nodes: Vec<Member>) -> Self {
+        Self {
+            position: (position.epoch.0, position.place),
+            nodes,
+            votes: false,
+            is_only_disk: false,
+        }
+    }
+
+    /// The node with this key.
+    pub(super) fn node(&self, key: Fingerprint) -> Option<&Member> {
+        let key = key.to_string();
+        self.nodes.iter().find(|node| node.fingerprint == key)
+    }
+
+    /// Whether the two differ in more than their position.
+    pub(super) fn differs_from(&self, other: &Self) -> bool {
+        (&self.nodes, self.votes, self.is_only_disk)
+            != (&other.nodes, other.votes, other.is_only_disk)
+    }
+}

@@ -1,0 +1,210 @@
+//! Serves a hosted disk to the nodes of its cluster, with a thread for each connection.
+
+use super::lock;
+use super::roster::Roster;
+use super::unit::Unit;
+use super::wire::{self, PROTOCOL, Reply, Request, Timed};
+use crate::host::realtime::make_thread_preferred;
+use crate::service::comms::{CommsError, tls};
+use crate::service::identity::{Fingerprint, Identity};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use socket2::{SockRef, TcpKeepalive};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// A caller has this long to prove its key.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+
+/// The connections of one node, and those that have not proved a key yet. One more closes the oldest.
+const CONNECTIONS_OF_ONE_MAX: usize = 24;
+
+/// Threads outlive their connections while the file system hangs.
+const THREADS_MAX: usize = 384;
+
+const STACK_BYTES: usize = 512 * 1024;
+
+/// An idle connection is probed after this time, so that those of a dead machine end.
+const IDLE: Duration = Duration::from_secs(10);
+
+/// Takes a roster that a node has sent.
+type OnRoster = Box<dyn Fn(Fingerprint, Roster) -> io::Result<()> + Send + Sync>;
+
+/// The listening sockets of a disk. Dropping it closes them and all connections.
+pub(in crate::service) struct Server {
+    shared: Arc<Shared>,
+    listeners: Vec<(Arc<TcpListener>, JoinHandle<()>)>,
+}
+
+struct Shared {
+    unit: Arc<Unit>,
+    tls: Arc<ServerConfig>,
+    on_roster: OnRoster,
+    connections: Mutex<Connections>,
+    is_closed: AtomicBool,
+}
+
+#[derive(Default)]
+struct Connections {
+    accepted: u64,
+    threads: usize,
+    /// Oldest first, each with the key that it has proved.
+    open: BTreeMap<u64, (Option<Fingerprint>, TcpStream)>,
+}
+
+impl Connections {
+    fn make_room_for(&mut self, key: Option<Fingerprint>) {
+        let same = self.open.iter().filter(|(_, (proved, _))| *proved == key);
+        let same: Vec<u64> = same.map(|(number, _)| *number).collect();
+        if same.len() >= CONNECTIONS_OF_ONE_MAX
+            && let Some((_, oldest)) = self.open.remove(&same[0])
+        {
+            let _closed = oldest.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+impl Server {
+    /// Listens on these addresses, with TCP.
+    pub(in crate::service) fn start(
+        identity: &Identity,
+        listen: &[SocketAddr],
+        unit: Arc<Unit>,
+        on_roster: impl Fn(Fingerprint, Roster) -> io::Result<()> + Send + Sync + 'static,
+    ) -> Result<Self, CommsError> {
+        let asked = Arc::clone(&unit);
+        let tls = tls::server_config(identity, &[PROTOCOL], move |key| asked.admits(key));
+        let mut server = Self {
+            shared: Arc::new(Shared {
+                unit,
+                tls: Arc::new(tls.map_err(CommsError::Key)?),
+                on_roster: Box::new(on_roster),
+                connections: Mutex::default(),
+                is_closed: AtomicBool::new(false),
+            }),
+            listeners: Vec::new(),
+        };
+        for address in listen {
+            let listener = TcpListener::bind(address).map_err(|source| CommsError::Address {
+                address: *address,
+                source,
+            })?;
+            let listener = Arc::new(listener);
+            let (shared, socket) = (Arc::clone(&server.shared), Arc::clone(&listener));
+            let thread = spawn(move || shared.accept(&socket)).map_err(CommsError::Thread)?;
+            server.listeners.push((listener, thread));
+        }
+        Ok(server)
+    }
+
+    /// Where it listens, with the port that the OS chose.
+    #[cfg(test)]
+    pub(super) fn address(&self) -> SocketAddr {
+        self.listeners[0].0.local_addr().unwrap()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.shared.is_closed.store(true, Ordering::Release);
+        for (listener, thread) in self.listeners.drain(..) {
+            // This wakes the thread that waits in accept.
+            let _closed = SockRef::from(&*listener).shutdown(Shutdown::Both);
+            let _panic_is_printed = thread.join();
+        }
+        for (_, stream) in lock(&self.shared.connections).open.values() {
+            let _closed = stream.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    let thread = std::thread::Builder::new().name("qctl-disk".into());
+    thread.stack_size(STACK_BYTES).spawn(work)
+}
+
+impl Shared {
+    fn accept(self: &Arc<Self>, listener: &TcpListener) {
+        while !self.is_closed.load(Ordering::Acquire) {
+            let accepted = listener.accept().and_then(|(stream, _)| self.begin(stream));
+            if accepted.is_err() {
+                // Out of descriptors or threads: retrying at once would spin.
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
+    }
+
+    fn begin(self: &Arc<Self>, stream: TcpStream) -> io::Result<()> {
+        let mut connections = lock(&self.connections);
+        if connections.threads >= THREADS_MAX {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
+        connections.make_room_for(None);
+        connections.accepted += 1;
+        let (number, shared, handle) =
+            (connections.accepted, Arc::clone(self), stream.try_clone()?);
+        spawn(move || {
+            // The node reports why its connection has ended.
+            let _ended = shared.serve(number, stream);
+            let mut connections = lock(&shared.connections);
+            connections.open.remove(&number);
+            connections.threads -= 1;
+        })?;
+        connections.open.insert(number, (None, handle));
+        connections.threads += 1;
+        Ok(())
+    }
+
+    fn serve(&self, number: u64, stream: TcpStream) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let keepalive = TcpKeepalive::new().with_time(IDLE).with_interval(IDLE);
+        SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+        let until = Some(Instant::now() + HANDSHAKE_MAX);
+        let session = ServerConnection::new(Arc::clone(&self.tls)).map_err(io::Error::other)?;
+        let mut peer = StreamOwned::new(session, Timed { stream, until });
+        let mut request: Request = wire::receive(&mut peer)?;
+        let certificate = peer.conn.peer_certificates().and_then(<[_]>::first);
+        let node = certificate.and_then(|certificate| Fingerprint::of(certificate).ok());
+        let (Some(node), Request::Hello { .. }) = (node, &request) else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        self.proved(number, node);
+        peer.sock.until = None;
+        // The owner's lease depends on these answers, so busy groups must not starve them.
+        let _unprivileged = make_thread_preferred();
+        let mut era = 0;
+        loop {
+            let reply = self.answer(node, &mut era, &request);
+            wire::send(&mut peer, &reply)?;
+            if matches!(reply, Reply::Refused(_) | Reply::Failed(_)) {
+                return Ok(());
+            }
+            drop((reply, request));
+            request = wire::receive(&mut peer)?;
+        }
+    }
+
+    fn proved(&self, number: u64, node: Fingerprint) {
+        let mut connections = lock(&self.connections);
+        connections.make_room_for(Some(node));
+        if let Some((key, _)) = connections.open.get_mut(&number) {
+            *key = Some(node);
+        }
+    }
+
+    fn answer(&self, node: Fingerprint, era: &mut u64, request: &Request) -> Reply {
+        let reply = self.unit.answer(node, era, request);
+        let (Reply::Done(_), Request::Roster(json)) = (&reply, request) else {
+            return reply;
+        };
+        let roster = serde_json::from_slice(json).map_err(io::Error::other);
+        match roster.and_then(|roster| (self.on_roster)(node, roster)) {
+            Ok(()) => reply,
+            Err(why) => Reply::Refused(format!("it cannot store the list of nodes: {why}")),
+        }
+    }
+}

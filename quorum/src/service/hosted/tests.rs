@@ -1,0 +1,302 @@
+//! A server and its clients in one process, over loopback.
+
+use super::link::Link;
+use super::wire::Request;
+use super::{Caller, DiskName, HostKind, Label, Member, Roster, Server, Unit, lock, open};
+use crate::lun::Lun;
+use crate::service::identity::Identity;
+use crate::service::node::Places;
+use crate::service::random;
+use qlog::Storage;
+use quorum_core::arbitration::Mode;
+use quorum_core::ids::{ClusterId, NodeNumber, Position};
+use quorum_core::times::Profile;
+use scsi::device::{Data, DeviceError};
+use scsi::disk::{Disk, OpenError, Options};
+use scsi::reservation::{Answer, Key, RegisterOptions, Reply, ResetScope, Verb};
+use scsi::wire::cdb::Cdb;
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+const BOUND: Duration = Duration::from_secs(30);
+
+/// A place at the end of the disk that an empty log leaves zero.
+const AT: u64 = 62 << 20;
+
+struct World {
+    folder: PathBuf,
+    label: Label,
+    host: Identity,
+    node: Arc<Identity>,
+    caller: Arc<Caller>,
+    roster: Roster,
+    address: SocketAddr,
+    reports: Arc<Mutex<Vec<String>>>,
+    running: Option<(Server, Arc<Unit>)>,
+}
+
+impl World {
+    fn new() -> Self {
+        let id = ClusterId(random::bytes().unwrap());
+        let folder = std::env::temp_dir().join(format!("qctl-hosted-{id}"));
+        let host = Identity::open_or_make(&folder.join("etc")).unwrap();
+        let node = Arc::new(Identity::open_or_make(&folder.join("node")).unwrap());
+        let member = Member {
+            name: "a".into(),
+            fingerprint: node.fingerprint().to_string(),
+        };
+        let mut world = Self {
+            label: Label {
+                cluster: "alpha".into(),
+                id,
+                times: Profile::Default.times(Mode::Persistent),
+                host: host.fingerprint(),
+            },
+            caller: Caller::register(id, NodeNumber(1), Arc::clone(&node), None),
+            roster: Roster::new(Position::START, vec![member]),
+            // An address of its own, so that no other test takes its port during a restart.
+            address: SocketAddr::from(([127, 77, id.0[0], id.0[1] | 1], 0)),
+            reports: Arc::default(),
+            running: None,
+            folder,
+            host,
+            node,
+        };
+        world.start();
+        world
+    }
+
+    fn start(&mut self) {
+        let reports = Arc::clone(&self.reports);
+        let report = move |text| lock(&reports).push(text);
+        let (places, label) = (Places::under(&self.folder), self.label.clone());
+        let unit = Arc::new(Unit::open(&places, label, self.roster.clone(), report).unwrap());
+        let server = Server::start(&self.host, &[self.address], unit.clone(), |_, _| Ok(()));
+        let server = server.unwrap();
+        self.address = server.address();
+        self.running = Some((server, unit));
+    }
+
+    fn stop(&mut self) {
+        let unit = Arc::downgrade(&self.running.take().unwrap().1);
+        let lock = fs::File::open(self.folder.join("state/quorum-disk.count")).unwrap();
+        while unit.strong_count() > 0 {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        lock.lock().unwrap();
+    }
+
+    /// The node forgets what it has seen of the disk, as a restart of its service does.
+    fn restart_node(&mut self) {
+        self.caller = Caller::register(self.label.id, NodeNumber(1), self.node.clone(), None);
+    }
+
+    fn name(&self) -> DiskName {
+        DiskName::new(HostKind::Witness, "pi", &[self.address], self.label.host)
+    }
+
+    fn open_as(&self, node: u8) -> Result<Disk, OpenError> {
+        let options = Options {
+            bound: BOUND,
+            ..Options::default()
+        };
+        let name = self.name().to_string();
+        open(&name, &options, self.label.id, NodeNumber(node))
+    }
+
+    fn lun(&self) -> Lun {
+        let device = self.open_as(1).unwrap().paths[0].device.take();
+        Lun::open(device.unwrap(), BOUND).unwrap()
+    }
+
+    fn write(&self, byte: u8) {
+        let storage = self.lun().unfenced();
+        storage.write_at(AT, &[byte; 4096]).unwrap();
+    }
+
+    fn read(&self) -> u8 {
+        let mut block = [9; 4096];
+        self.lun().reader().read_at(AT, &mut block).unwrap();
+        block[0]
+    }
+
+    fn register(&self) {
+        let verb = Verb::RegisterIgnoringExisting {
+            new: Key::new(7),
+            options: RegisterOptions {
+                aptpl: true,
+                ..RegisterOptions::default()
+            },
+        };
+        // Opening the unit for reading clears the attention of its start.
+        self.read();
+        let mut disk = self.open_as(1).unwrap();
+        let answer = disk.paths[0].reservations.perform(&verb, BOUND).answer;
+        assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
+    }
+
+    fn file(&self) -> PathBuf {
+        self.folder.join("state/quorum-disk")
+    }
+
+    /// Writes 1, takes a backup, writes 2, and stops the server.
+    fn with_backup() -> (Self, PathBuf) {
+        let mut world = Self::new();
+        world.register();
+        world.write(1);
+        let backup = world.folder.join("backup");
+        fs::copy(world.file(), &backup).unwrap();
+        world.write(2);
+        world.stop();
+        (world, backup)
+    }
+
+    #[track_caller]
+    fn assert_emptied(&self, words: &str) {
+        assert_eq!(self.read(), 0);
+        assert_eq!(registrations(&mut self.open_as(1).unwrap()), 0);
+        let reports = lock(&self.reports);
+        assert!(
+            reports.len() == 1 && reports[0].contains(words),
+            "{reports:?}"
+        );
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        let _best_effort = fs::remove_dir_all(&self.folder);
+    }
+}
+
+fn registrations(disk: &mut Disk) -> usize {
+    let exchange = disk.paths[0].reservations.perform(&Verb::ReadState, BOUND);
+    let Answer::Done(Reply::State(state)) = exchange.answer else {
+        panic!("{exchange:?}");
+    };
+    state.registrations.len()
+}
+
+#[test]
+fn data_and_registrations_survive_a_restart_and_an_open_disk_reconnects() {
+    let (mut world, _) = World::with_backup();
+    assert!(world.open_as(1).is_err());
+    world.start();
+    let mut disk = world.open_as(1).unwrap();
+    world.stop();
+    world.start();
+    assert_eq!(registrations(&mut disk), 1);
+    assert_eq!(world.read(), 2);
+    // A read beyond one transfer is split by the reader.
+    let mut much = vec![0; 1 << 20];
+    world.lun().reader().read_at(AT, &mut much).unwrap();
+    assert_eq!((much[0], much[4096]), (2, 0));
+    assert_eq!(*lock(&world.reports), [""; 0]);
+}
+
+#[test]
+fn a_stranger_and_an_evicted_node_are_shut_out() {
+    let world = World::new();
+    let stranger = Arc::new(Identity::open_or_make(&world.folder.join("other")).unwrap());
+    let _stranger = Caller::register(world.label.id, NodeNumber(2), stranger, None);
+    assert!(world.open_as(2).is_err());
+    let storage = world.lun().unfenced();
+    let unit = &world.running.as_ref().unwrap().1;
+    unit.set_roster(Roster::default());
+    assert!(storage.write_at(AT, &[1; 4096]).is_err());
+    assert!(world.open_as(1).is_err());
+    unit.set_roster(world.roster.clone());
+    assert_eq!(world.read(), 0);
+}
+
+#[test]
+fn a_write_that_arrives_after_a_barrier_is_not_executed() {
+    let world = World::new();
+    let mut link = Link::new(world.caller.clone(), world.name());
+    let until = Instant::now() + BOUND;
+    link.ask(&link.hello(), until).unwrap();
+    let mut device = world.open_as(1).unwrap().paths[0].device.take().unwrap();
+    device.reset(ResetScope::Lun, false, BOUND).unwrap();
+    // This takes the attention, which would otherwise stop the write.
+    assert_eq!(world.read(), 0);
+    let [a, b, c, d] = u32::try_from(AT / 512).unwrap().to_be_bytes();
+    let write = Request::Command {
+        cdb: vec![0x2a, 0, a, b, c, d, 0, 0, 1, 0],
+        data: vec![5; 512],
+    };
+    assert!(link.ask(&write, until).unwrap().is_none());
+    assert_eq!(world.read(), 0);
+    assert!(link.ask(&write, until).unwrap().is_some());
+    assert_eq!(world.read(), 5);
+}
+
+#[test]
+fn a_command_to_a_server_that_hangs_ends_by_its_bound() {
+    let mut world = World::new();
+    let mut device = world.open_as(1).unwrap().paths[0].device.take().unwrap();
+    world.stop();
+    let _never_answers = TcpListener::bind(world.address).unwrap();
+    let ready = Cdb::new(&[0; 6]).unwrap();
+    let ended = device.execute(&ready, Data::None, Duration::from_millis(50));
+    let is_bounded = matches!(ended, Err(DeviceError::NotSent(_) | DeviceError::TimedOut));
+    assert!(is_bounded, "{ended:?}");
+}
+
+#[test]
+fn a_file_that_was_lost_copied_or_overwritten_is_emptied() {
+    for (how, words) in [("lost", "missing"), ("copied", "copy"), ("old", "older")] {
+        let (mut world, backup) = World::with_backup();
+        match how {
+            "lost" => fs::remove_file(world.file()).unwrap(),
+            "copied" => fs::rename(backup, world.file()).unwrap(),
+            _ => fs::write(world.file(), fs::read(backup).unwrap()).unwrap(),
+        }
+        world.restart_node();
+        world.start();
+        world.assert_emptied(words);
+    }
+}
+
+#[test]
+fn a_machine_that_was_rolled_back_is_emptied_by_a_node_that_remembers() {
+    let (mut world, backup) = World::with_backup();
+    fs::write(world.file(), fs::read(backup).unwrap()).unwrap();
+    for folder in ["state", "run", "etc"] {
+        fs::write(world.folder.join(folder).join("quorum-disk.count"), "").unwrap();
+    }
+    world.start();
+    world.assert_emptied("a node has seen");
+}
+
+#[test]
+fn the_only_disk_keeps_its_log_and_loses_its_reservations() {
+    let (mut world, backup) = World::with_backup();
+    fs::rename(backup, world.file()).unwrap();
+    world.roster.is_only_disk = true;
+    world.start();
+    assert_eq!(world.read(), 1);
+    assert_eq!(registrations(&mut world.open_as(1).unwrap()), 0);
+    world.stop();
+    world.start();
+    assert_eq!(lock(&world.reports).len(), 1);
+}
+
+#[test]
+fn a_name_is_read_back_and_other_disks_have_none() {
+    let listen = ["10.0.0.1:3343", "[fd00::1]:3343"].map(|text| text.parse().unwrap());
+    let key = "ab".repeat(32).parse().unwrap();
+    let name = DiskName::new(HostKind::Node, "a", &listen, key);
+    assert_eq!(DiskName::parse(&name.to_string()), Some(name));
+    for other in [
+        "/dev/sdb",
+        "emu:x",
+        "node:",
+        "node:a@/ab",
+        "witness:a@1.1.1.1:1/ab",
+    ] {
+        assert_eq!(DiskName::parse(other), None, "{other}");
+    }
+}

@@ -1,0 +1,327 @@
+//! A hosted disk as a logical unit: the rules of [`LogicalUnit`] over its file.
+//!
+//! Commands are executed one at a time, and reservations are checked at that moment. A barrier (a reset, CLEAR TASK
+//! SET, PREEMPT AND ABORT) begins a new era. Each connection has one request under way at most, so refusing the first
+//! request of every other connection in the new era refuses everything that was sent before the barrier.
+
+use super::file::{DiskFile, Found};
+use super::marks::Marks;
+use super::roster::Roster;
+use super::wire::{Done, Reply, Request, TRANSFER_BYTES_MAX};
+use super::{lock, name};
+use crate::service::identity::Fingerprint;
+use crate::service::node::Places;
+use quorum_core::arbitration::log_name_with_id;
+use quorum_core::ids::ClusterId;
+use quorum_core::times::Times;
+use scsi::logical_unit::{BLOCK_BYTES, LogicalUnit, Nexus};
+use scsi::reservation::ResetScope;
+use scsi::wire::cdb::{Cdb, Command, PrOutAction};
+use scsi::wire::sense::Sense;
+use scsi::wire::status::Status;
+use scsi::wire::transport_id::TransportId;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const FILE: &str = "quorum-disk";
+
+/// ILLEGAL REQUEST, INVALID FIELD IN CDB: the reader then asks for less at a time.
+const TOO_LONG: Sense = Sense::new(0x05, 0x24, 0x00);
+
+/// Whose disk it is.
+#[derive(Clone, Debug)]
+pub(in crate::service) struct Label {
+    pub(in crate::service) cluster: String,
+    pub(in crate::service) id: ClusterId,
+    pub(in crate::service) times: Times,
+    /// The key of the machine that hosts it.
+    pub(in crate::service) host: Fingerprint,
+}
+
+impl Label {
+    fn wwid(&self) -> String {
+        name::wwid(self.id, self.host)
+    }
+
+    fn new_unit(&self) -> LogicalUnit {
+        LogicalUnit::new(name::config(self.id, self.host))
+    }
+
+    fn create(&self, path: &Path, count: u64) -> io::Result<State> {
+        let log = qlog::Cluster {
+            name: log_name_with_id(&self.cluster, u128::from_be_bytes(self.id.0)),
+            times: self.times.to_bytes(),
+        };
+        let rules = self.new_unit();
+        let file = DiskFile::create(path, &self.wwid(), log, &rules, count_after(count))?;
+        Ok(State { rules, file })
+    }
+}
+
+/// The count for a file that starts anew. The clock puts it above counts that only other machines remember.
+fn count_after(count: u64) -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    count.max(u64::try_from(now.unwrap_or_default().as_micros()).unwrap_or(0))
+}
+
+/// The nexus of the node with this key.
+pub(super) fn nexus(node: Fingerprint) -> Nexus {
+    let initiator = TransportId::Iscsi {
+        name: format!("iqn.2026-01.qctl.node:{node}"),
+        isid: Some([0x80, 0, 0, 0, 0, 1]),
+    };
+    Nexus::new(initiator, 1)
+}
+
+struct State {
+    rules: LogicalUnit,
+    file: DiskFile,
+}
+
+/// The disk that this machine hosts.
+pub(in crate::service) struct Unit {
+    label: Label,
+    path: PathBuf,
+    state: Mutex<State>,
+    era: AtomicU64,
+    /// Locked during a flush.
+    marks: Mutex<Marks>,
+    flushed: AtomicU64,
+    /// Never locked while the file system is waited for.
+    roster: Mutex<Roster>,
+    /// After a failed flush the page cache says nothing about the medium, so nothing more is acknowledged.
+    failure: OnceLock<String>,
+    report: Box<dyn Fn(String) + Send + Sync>,
+}
+
+impl Unit {
+    /// Replaces the file by one with an empty log. Returns the disk's world-wide name.
+    pub(in crate::service) fn format(places: &Places, label: &Label) -> io::Result<String> {
+        let mut marks = Marks::open(places, &label.wwid())?;
+        let state = label.create(&places.state.join(FILE), marks.count())?;
+        marks.start_at(state.file.count());
+        Ok(label.wwid())
+    }
+
+    /// Opens the file, or creates it. `report` gets what an operator should know about it, now and later.
+    pub(in crate::service) fn open(
+        places: &Places,
+        label: Label,
+        roster: Roster,
+        report: impl Fn(String) + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        let path = places.state.join(FILE);
+        let named = |why: io::Error| io::Error::other(format!("{}: {why}", path.display()));
+        let marks = Marks::open(places, &label.wwid()).map_err(named)?;
+        let (state, doubt) = match DiskFile::open(&path, &label.wwid()).map_err(named)? {
+            Found::Disk(file, rules, doubt) => {
+                let is_older = file.count() < marks.count();
+                let older = is_older.then_some("is older than what this machine has written to it");
+                let rules = *rules;
+                (State { rules, file }, doubt.or(older))
+            }
+            Found::Missing | Found::Unusable => {
+                if marks.count() > 0 {
+                    report(format!(
+                        "{} was missing or damaged, and has an empty log now",
+                        path.display()
+                    ));
+                }
+                (label.create(&path, marks.count()).map_err(named)?, None)
+            }
+        };
+        let unit = Self {
+            label,
+            path: path.clone(),
+            state: Mutex::new(state),
+            era: AtomicU64::new(0),
+            flushed: AtomicU64::new(0),
+            marks: Mutex::new(marks),
+            roster: Mutex::new(roster),
+            failure: OnceLock::new(),
+            report: Box::new(report),
+        };
+        unit.start(&mut lock(&unit.state), doubt, 0)
+            .map_err(named)?;
+        Ok(unit)
+    }
+
+    /// Powers the unit on. With a `doubt` the file is not trusted, and its count moves beyond `seen`.
+    fn start(&self, state: &mut State, doubt: Option<&str>, seen: u64) -> io::Result<()> {
+        let mut marks = lock(&self.marks);
+        if let Some(doubt) = doubt {
+            let count = seen.max(marks.count()).max(state.file.count());
+            let outcome = if self.roster().is_only_disk {
+                state.rules = self.label.new_unit();
+                let wwid = self.label.wwid();
+                state.file.adopt(&wwid, &state.rules, count_after(count))?;
+                "it is the cluster's only quorum disk, so its log is kept and only its reservations are dropped"
+            } else {
+                *state = self.label.create(&self.path, count)?;
+                "it was emptied, and has no vote until the owner has written the log to it"
+            };
+            (self.report)(format!("{} {doubt}: {outcome}", self.path.display()));
+        }
+        state.rules.power_cycle();
+        marks.start_at(state.file.count());
+        self.flushed.store(state.file.count(), Ordering::Release);
+        self.era.fetch_add(1, Ordering::AcqRel);
+        Ok(())
+    }
+
+    pub(super) const fn label(&self) -> &Label {
+        &self.label
+    }
+
+    pub(super) fn roster(&self) -> Roster {
+        lock(&self.roster).clone()
+    }
+
+    pub(in crate::service) fn set_roster(&self, roster: Roster) {
+        *lock(&self.roster) = roster;
+    }
+
+    pub(super) fn admits(&self, key: Fingerprint) -> bool {
+        lock(&self.roster).node(key).is_some()
+    }
+
+    /// Why it no longer serves.
+    pub(super) fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
+    }
+
+    pub(super) fn era(&self) -> u64 {
+        self.era.load(Ordering::Acquire)
+    }
+
+    /// Answers a request of this node. `era` is the one in which its connection was last answered.
+    pub(super) fn answer(&self, node: Fingerprint, era: &mut u64, request: &Request) -> Reply {
+        if !self.admits(node) {
+            return Reply::Refused("this machine is not a node of the disk's cluster".into());
+        }
+        let answered = self.execute(node, era, request);
+        if let Err(why) = &answered {
+            self.fail(why);
+        }
+        match (answered, self.failure()) {
+            (Ok(Reply::Done(done)), None) => Reply::Done(Done {
+                count: self.flushed.load(Ordering::Acquire),
+                ..done
+            }),
+            (Ok(reply), None) => reply,
+            (_, why) => Reply::Failed(why.unwrap_or_default().to_owned()),
+        }
+    }
+
+    fn fail(&self, why: &io::Error) {
+        let path = self.path.display();
+        let text = format!("{path}: {why}; repair that, then restart the service there");
+        if self.failure.set(text.clone()).is_ok() {
+            (self.report)(text);
+        }
+    }
+
+    fn execute(&self, node: Fingerprint, era: &mut u64, request: &Request) -> io::Result<Reply> {
+        let mut state = lock(&self.state);
+        if let Some(why) = self.failure() {
+            return Ok(Reply::Failed(why.to_owned()));
+        }
+        let is_overtaken = std::mem::replace(era, self.era()) != self.era();
+        let (mut done, mut is_barrier, mut flushes) = (Done::default(), false, false);
+        match request {
+            Request::Hello { cluster, .. } if *cluster != self.label.id => {
+                return Ok(Reply::Refused("it belongs to another cluster".into()));
+            }
+            Request::Hello { seen, .. } if *seen > state.file.count() => {
+                let doubt = "is older than what a node has seen of it";
+                self.start(&mut state, Some(doubt), *seen)?;
+            }
+            Request::Hello { .. } | Request::Roster(_) => {}
+            Request::Command { .. } | Request::Reset | Request::ClearTaskSet if is_overtaken => {
+                return Ok(Reply::Overtaken);
+            }
+            Request::Reset => {
+                state.rules.reset(ResetScope::Lun);
+                is_barrier = true;
+            }
+            Request::ClearTaskSet => {
+                state.rules.clear_task_set(&nexus(node));
+                is_barrier = true;
+            }
+            Request::Command { cdb, data } => {
+                let Some(cdb) = Cdb::new(cdb) else {
+                    return Ok(Reply::Refused("this is not a SCSI command".into()));
+                };
+                let (command, count) = (Command::parse(cdb.as_bytes()).ok(), state.file.count());
+                let executed = state.command(&nexus(node), &cdb, command.as_ref(), data);
+                done = executed.inspect_err(|why| self.fail(why))?;
+                is_barrier = done.status == Status::GOOD.0 && command.as_ref().is_some_and(aborts);
+                flushes = state.file.count() != count
+                    || matches!(command, Some(Command::SynchronizeCache { .. }));
+            }
+        }
+        if is_barrier {
+            self.era.fetch_add(1, Ordering::AcqRel);
+        }
+        *era = self.era();
+        let (file, count) = (state.file.handle(), state.file.count());
+        // The owner's defence does not wait for the flush of a log write.
+        drop(state);
+        if flushes {
+            let mut marks = lock(&self.marks);
+            if marks.count() < count {
+                // The kernel reports a lost write once, so the next flush must find the failure recorded.
+                file.sync_data().inspect_err(|why| self.fail(why))?;
+                marks.advance(count);
+                self.flushed.store(count, Ordering::Release);
+            }
+        }
+        Ok(Reply::Done(done))
+    }
+}
+
+const fn aborts(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::PersistentReserveOut {
+            action: PrOutAction::PreemptAndAbort,
+            ..
+        }
+    )
+}
+
+impl State {
+    fn command(
+        &mut self,
+        nexus: &Nexus,
+        cdb: &Cdb,
+        command: Option<&Command>,
+        data: &[u8],
+    ) -> io::Result<Done> {
+        if let Some(Command::Read { range, .. }) = command
+            && range.blocks() as usize > TRANSFER_BYTES_MAX / BLOCK_BYTES as usize
+        {
+            return Ok(Done {
+                status: Status::CHECK_CONDITION.0,
+                sense: TOO_LONG.fixed().to_vec(),
+                ..Done::default()
+            });
+        }
+        let reserves = matches!(command, Some(Command::PersistentReserveOut { .. }));
+        let before = reserves.then(|| self.rules.clone());
+        let outcome = self.rules.execute(nexus, cdb, data, &mut self.file);
+        if before.is_some_and(|before| self.rules.survives_otherwise_than(&before)) {
+            self.file.keep(&self.rules)?;
+        }
+        let sense = outcome.sense.map(|sense| sense.fixed().to_vec());
+        Ok(Done {
+            count: 0,
+            status: outcome.status.0,
+            sense: sense.unwrap_or_default(),
+            data: outcome.data_in,
+        })
+    }
+}

@@ -1,0 +1,140 @@
+//! The protocol between a node and the host of a disk: one request, then its reply, each as a length and CBOR.
+
+use minicbor::{Decode, Encode};
+use quorum_core::ids::ClusterId;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::time::Instant;
+
+/// The protocol and its version, as TLS negotiates it.
+pub(super) const PROTOCOL: &[u8] = b"qctl-disk/1";
+
+/// The most data in one command. It is what the log writes at once, and it bounds a witness's memory.
+pub(super) const TRANSFER_BYTES_MAX: usize = 256 << 10;
+
+const FRAME_BYTES_MAX: usize = TRANSFER_BYTES_MAX + 1024;
+
+#[derive(Debug, Encode, Decode)]
+pub(super) enum Request {
+    /// The first request of a connection.
+    #[n(0)]
+    Hello {
+        #[n(0)]
+        cluster: ClusterId,
+        /// The highest change count that this node has had from the disk.
+        #[n(1)]
+        seen: u64,
+    },
+    #[n(1)]
+    Command {
+        #[cbor(n(0), with = "minicbor::bytes")]
+        cdb: Vec<u8>,
+        #[cbor(n(1), with = "minicbor::bytes")]
+        data: Vec<u8>,
+    },
+    /// A reset of the logical unit.
+    #[n(2)]
+    Reset,
+    #[n(3)]
+    ClearTaskSet,
+    /// A roster, as JSON. Its reply also shows that the disk works.
+    #[n(4)]
+    Roster(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(super) enum Reply {
+    #[n(0)]
+    Done(#[n(0)] Done),
+    /// Not executed, because it may have been sent before a barrier.
+    #[n(1)]
+    Overtaken,
+    /// Not executed.
+    #[n(2)]
+    Refused(#[n(0)] String),
+    /// The file has failed, and the outcome is unknown.
+    #[n(3)]
+    Failed(#[n(0)] String),
+}
+
+/// The default is GOOD without data.
+#[derive(Debug, Default, Encode, Decode)]
+pub(super) struct Done {
+    /// The disk's change count, as far as it is flushed.
+    #[n(0)]
+    pub(super) count: u64,
+    #[n(1)]
+    pub(super) status: u8,
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub(super) sense: Vec<u8>,
+    #[cbor(n(3), with = "minicbor::bytes")]
+    pub(super) data: Vec<u8>,
+}
+
+pub(super) fn send(to: &mut impl Write, message: &impl Encode<()>) -> io::Result<()> {
+    let mut frame = vec![0; 4];
+    minicbor::encode(message, &mut frame).map_err(|why| io::Error::other(why.to_string()))?;
+    let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    to.write_all(&frame)?;
+    to.flush()
+}
+
+pub(super) fn receive<T: for<'a> Decode<'a, ()>>(from: &mut impl Read) -> io::Result<T> {
+    let mut length = [0; 4];
+    from.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > FRAME_BYTES_MAX {
+        return Err(io::Error::other("the message is too long"));
+    }
+    let mut frame = vec![0; length];
+    from.read_exact(&mut frame)?;
+    minicbor::decode(&frame).map_err(|why| io::Error::other(why.to_string()))
+}
+
+/// A connection with one deadline for all reads and writes, so that a peer cannot extend it by trickling.
+#[derive(Debug)]
+pub(super) struct Timed {
+    pub(super) stream: TcpStream,
+    pub(super) until: Option<Instant>,
+}
+
+impl Timed {
+    fn left(&self) -> io::Result<Option<std::time::Duration>> {
+        let now = Instant::now();
+        match self.until {
+            Some(until) if until <= now => Err(io::ErrorKind::TimedOut.into()),
+            until => Ok(until.map(|until| until - now)),
+        }
+    }
+}
+
+/// A blocking socket reports its timeout as `WouldBlock`, which TLS would retry.
+fn timed_out(error: io::Error) -> io::Error {
+    if error.kind() == io::ErrorKind::WouldBlock {
+        return io::ErrorKind::TimedOut.into();
+    }
+    error
+}
+
+impl Read for Timed {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.stream.set_read_timeout(self.left()?)?;
+        self.stream.read(buffer).map_err(timed_out)
+    }
+}
+
+impl Write for Timed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[io::IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        self.stream.set_write_timeout(self.left()?)?;
+        self.stream.write_vectored(parts).map_err(timed_out)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,292 @@
+//! A witness: a machine that hosts a quorum disk for a cluster and runs nothing else of it.
+//!
+//! It has no copy of the database. It keeps its own key, a [`WitnessSeat`] and the newest list of nodes that a node has
+//! sent, all in a folder `witness` below the usual ones, so the machine can also be a node of another cluster.
+
+use super::roster::Roster;
+use super::server::Server;
+use super::unit::{Label, Unit};
+use super::{DiskName, HostKind, lock};
+use crate::service::comms;
+use crate::service::files;
+use crate::service::founding::FoundingError;
+use crate::service::identity::{Fingerprint, Identity};
+use crate::service::invite::Token;
+use crate::service::node::{Places, Seat, ServeError};
+use quorum_core::arbitration::Mode;
+use quorum_core::times::Profile;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::Permissions;
+use std::io::{self, Read, Write};
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+const SEAT: &str = "witness.json";
+const ROSTER: &str = "nodes.json";
+const SOCKET: &str = "witness.sock";
+
+/// The most that one of its files or its status has.
+const BYTES_MAX: u64 = 512 * 1024;
+
+/// A node probes every second; one that has not for this long counts as out of contact.
+const CONTACT_MAX: Duration = Duration::from_secs(5);
+
+/// What a new witness sends. It has no field `name`, so that no version takes it for a new node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::service) struct WitnessRequest {
+    pub(in crate::service) witness: String,
+    pub(in crate::service) addresses: Vec<SocketAddr>,
+    /// The cluster whose witness it is already.
+    pub(in crate::service) belongs_to: Option<String>,
+    /// The cluster whose node its machine is.
+    pub(in crate::service) node_of: Option<String>,
+}
+
+/// What it gets back.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::service) struct WitnessAdmission {
+    pub(in crate::service) cluster: String,
+    pub(in crate::service) id: String,
+    pub(in crate::service) profile: String,
+    pub(in crate::service) roster: Roster,
+}
+
+/// A witness's place in its cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WitnessSeat {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The cluster's id.
+    pub id: String,
+    /// The cluster's set of times.
+    pub profile: String,
+    /// The witness's name.
+    pub name: String,
+    /// Where it listens, with TCP.
+    pub listen: Vec<SocketAddr>,
+}
+
+impl WitnessSeat {
+    /// The seat of the machine with these folders; none if it is not a witness.
+    ///
+    /// # Errors
+    /// When the file cannot be read or is damaged.
+    pub fn read(places: &Places) -> io::Result<Option<Self>> {
+        read(&folders(places).state.join(SEAT))
+    }
+}
+
+/// The witness's own folders on the machine with these.
+#[must_use]
+pub fn folders(places: &Places) -> Places {
+    Places {
+        config: places.config.join("witness"),
+        state: places.state.join("witness"),
+        run: places.run.join("witness"),
+    }
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    let read = files::read(path, BYTES_MAX).and_then(|bytes| {
+        let parsed = bytes.map(|bytes| serde_json::from_slice(&bytes));
+        Ok(parsed.transpose()?)
+    });
+    read.map_err(|why| io::Error::other(format!("{}: {why}", path.display())))
+}
+
+fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    files::replace(path, 0o644, &serde_json::to_vec_pretty(value)?)
+}
+
+/// Makes this machine a witness of the cluster that issued the token. A witness of that cluster may join again, for
+/// example with other addresses; its server must be restarted then.
+///
+/// # Errors
+/// When the cluster does not admit it within the time, or its files cannot be written.
+pub fn join(
+    places: &Places,
+    token: &Token,
+    name: &str,
+    listen: &[SocketAddr],
+    within: Duration,
+) -> Result<WitnessSeat, FoundingError> {
+    let own = folders(places);
+    let unusable = |source| FoundingError::State {
+        folder: own.state.clone(),
+        source,
+    };
+    std::fs::create_dir_all(&own.state).map_err(unusable)?;
+    let identity = Identity::open_or_make(&own.config)?;
+    let former = WitnessSeat::read(places).map_err(unusable)?;
+    let node = Seat::read(&places.state).map_err(unusable)?;
+    let request = WitnessRequest {
+        witness: name.to_owned(),
+        addresses: listen.to_vec(),
+        belongs_to: former.map(|seat| seat.id),
+        node_of: node.map(|seat| seat.cluster),
+    };
+    let request = serde_json::to_vec(&request).unwrap_or_default();
+    let answer = comms::join(&identity, token, &request, within)?;
+    let admission: WitnessAdmission =
+        serde_json::from_slice(&answer).map_err(|why| FoundingError::BadAnswer(why.to_string()))?;
+    let seat = WitnessSeat {
+        cluster: admission.cluster,
+        id: admission.id,
+        profile: admission.profile,
+        name: name.to_owned(),
+        listen: listen.to_vec(),
+    };
+    // A running server writes the roster itself.
+    if status(places).is_err() {
+        write(&own.state.join(ROSTER), &admission.roster).map_err(unusable)?;
+    }
+    write(&own.state.join(SEAT), &seat).map_err(unusable)?;
+    Ok(seat)
+}
+
+/// What a running witness reports.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WitnessStatus {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The witness's name.
+    pub witness: String,
+    /// The name of its disk.
+    pub disk: String,
+    /// Whether its disk belongs to the set that decides, as the nodes last reported.
+    pub votes: bool,
+    /// Each node by name, and whether it has been in contact in the last seconds.
+    pub nodes: BTreeMap<String, bool>,
+    /// What needs attention.
+    pub problems: Vec<String>,
+}
+
+/// Asks the witness that runs on the machine with these folders.
+///
+/// # Errors
+/// When none runs.
+pub fn status(places: &Places) -> io::Result<WitnessStatus> {
+    let stream = UnixStream::connect(folders(places).run.join(SOCKET))?;
+    stream.set_read_timeout(Some(CONTACT_MAX))?;
+    Ok(serde_json::from_reader(io::BufReader::new(
+        stream.take(BYTES_MAX),
+    ))?)
+}
+
+/// A witness that serves its disk until it is dropped.
+pub struct Witness {
+    seat: WitnessSeat,
+    unit: Arc<Unit>,
+    heard: Arc<Mutex<BTreeMap<Fingerprint, Instant>>>,
+    socket: UnixListener,
+    _server: Server,
+}
+
+impl std::fmt::Debug for Witness {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the witness {} of {}", self.seat.name, self.seat.cluster)
+    }
+}
+
+impl Witness {
+    /// Opens the disk and begins to serve it. `report` gets what an operator should know about the file.
+    ///
+    /// # Errors
+    /// When the machine is not a witness, or its key, its files or its addresses cannot be used.
+    pub fn open(
+        places: &Places,
+        report: impl Fn(String) + Send + Sync + 'static,
+    ) -> Result<Self, ServeError> {
+        let own = folders(places);
+        let seat = WitnessSeat::read(places)?.ok_or(ServeError::NoCluster)?;
+        let identity = Identity::open(&own.config)?.ok_or(ServeError::NoKey)?;
+        let (Ok(id), Some(profile)) = (seat.id.parse(), Profile::from_name(&seat.profile)) else {
+            let why = format!("{SEAT} has no valid cluster id or profile");
+            return Err(io::Error::other(why).into());
+        };
+        let label = Label {
+            cluster: seat.cluster.clone(),
+            id,
+            times: profile.times(Mode::Persistent),
+            host: identity.fingerprint(),
+        };
+        let path = own.state.join(ROSTER);
+        let missing = || io::Error::other(format!("{} is missing", path.display()));
+        let roster = read(&path)?.ok_or_else(missing)?;
+        let unit = Arc::new(Unit::open(&own, label, roster, report)?);
+        let heard = Arc::new(Mutex::new(BTreeMap::new()));
+        let (disk, contacts) = (Arc::clone(&unit), Arc::clone(&heard));
+        let on_roster = move |node, roster: Roster| {
+            // The lock also puts the rosters of several nodes in order.
+            let mut contacts = lock(&contacts);
+            contacts.insert(node, Instant::now());
+            let known = disk.roster();
+            if roster.position > known.position && !roster.nodes.is_empty() {
+                if roster.differs_from(&known) {
+                    write(&path, &roster)?;
+                }
+                disk.set_roster(roster);
+            }
+            Ok(())
+        };
+        let server = Server::start(&identity, &seat.listen, Arc::clone(&unit), on_roster)?;
+        // The unit holds the lock, so a socket that is there belongs to a process that has ended.
+        let path = own.run.join(SOCKET);
+        let _missing = std::fs::remove_file(&path);
+        let socket = UnixListener::bind(&path)?;
+        std::fs::set_permissions(&path, Permissions::from_mode(0o666))?;
+        Ok(Self {
+            seat,
+            unit,
+            heard,
+            socket,
+            _server: server,
+        })
+    }
+
+    /// Answers [`status`] for ever. Everything acknowledged is on the medium, so the process may be ended at any time.
+    pub fn run(&self) -> ! {
+        crate::host::panics::end_with_any_thread();
+        loop {
+            let answered = self.socket.accept().and_then(|(mut stream, _)| {
+                stream.set_write_timeout(Some(CONTACT_MAX))?;
+                stream.write_all(&serde_json::to_vec(&self.status())?)
+            });
+            if answered.is_err() {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
+    }
+
+    /// Its present state.
+    #[must_use]
+    pub fn status(&self) -> WitnessStatus {
+        let (seat, roster, heard) = (&self.seat, self.unit.roster(), lock(&self.heard).clone());
+        let nodes = roster.nodes.into_iter().map(|node| {
+            let last = node.fingerprint.parse().ok();
+            let last = last.and_then(|key: Fingerprint| heard.get(&key));
+            (node.name, last.is_some_and(|at| at.elapsed() < CONTACT_MAX))
+        });
+        let nodes: BTreeMap<String, bool> = nodes.collect();
+        let absent = nodes.iter().filter(|(_, is_heard)| !**is_heard);
+        let absent = absent.map(|(node, _)| format!("{node} is not in contact with this witness"));
+        let failure = self.unit.failure().map(str::to_owned);
+        let key = self.unit.label().host;
+        WitnessStatus {
+            cluster: seat.cluster.clone(),
+            witness: seat.name.clone(),
+            disk: DiskName::new(HostKind::Witness, &seat.name, &seat.listen, key).to_string(),
+            votes: roster.votes,
+            problems: failure.into_iter().chain(absent).collect(),
+            nodes,
+        }
+    }
+}

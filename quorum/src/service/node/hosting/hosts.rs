@@ -1,0 +1,176 @@
+//! The machines that host a quorum disk, and the part of each disk, as one copy of the database has them.
+
+use crate::service::hosted::policy::Layout;
+use crate::service::hosted::{DiskName, HostKind, Member, Roster};
+use crate::service::identity::Fingerprint;
+use crate::service::node::Seat;
+use quorum_core::change::Verb;
+use quorum_core::database::Database;
+use quorum_core::ids::{ClusterId, NodeNumber, Position};
+use quorum_core::views::{DiskPlace, DiskSet};
+use std::net::SocketAddr;
+
+/// Each witness has the key `witnesses/NAME/disk`.
+pub(super) const WITNESSES: &str = "witnesses";
+
+/// The policy chooses among the first nodes only, so that a large cluster does not probe every pair.
+const CANDIDATE_NODES_MAX: usize = 7;
+
+/// A node or a witness.
+pub(super) struct Host {
+    /// With its present name and addresses.
+    pub(super) disk: DiskName,
+    /// None for a witness.
+    pub(super) node: Option<NodeNumber>,
+    pub(super) is_stopping: bool,
+}
+
+pub(super) struct Hosts {
+    /// Nodes by number, then witnesses by name.
+    pub(super) all: Vec<Host>,
+    pub(super) layout: Layout,
+    /// A change of the set is wanted or under way.
+    pub(super) is_changing: bool,
+    /// A change is wanted that waits for a disk which does not respond.
+    pub(super) is_stalled: bool,
+    /// The world-wide names of the disks to which the owner cannot write.
+    pub(super) silent: Vec<String>,
+    /// The disks that such a change leads to.
+    coming: Vec<DiskPlace>,
+    nodes: Vec<Member>,
+    position: Position,
+}
+
+impl Hosts {
+    /// `own` is the key of the node with this seat.
+    pub(super) fn of(copy: &Database, seat: &Seat, cluster: ClusterId, own: Fingerprint) -> Self {
+        let views = copy.views();
+        let nodes = views.nodes.values().filter(|node| !node.evicted);
+        let nodes = nodes.filter_map(|node| {
+            let key = node.fingerprint.as_deref()?.parse().ok()?;
+            let listen = node.addresses.iter().filter_map(|text| text.parse().ok());
+            let listen = listen.filter(|address: &SocketAddr| views.serves_cluster(address.ip()));
+            let listen: Vec<SocketAddr> = listen.collect();
+            Some(Host {
+                disk: DiskName::new(HostKind::Node, &node.name, &listen, key),
+                node: Some(node.number),
+                is_stopping: node.paused || node.leaving,
+            })
+        });
+        let mut all: Vec<Host> = nodes.collect();
+        all.sort_by_key(|host| host.node);
+        let members = all.iter().map(|host| Member {
+            name: host.disk.host.clone(),
+            fingerprint: host.disk.fingerprint.to_string(),
+        });
+        let mut nodes: Vec<Member> = members.collect();
+        if copy.position() == Position::START {
+            // A new node knows the others from its admission.
+            let known = seat.known.iter();
+            let known = known.map(|known| (known.number, known.fingerprint.clone()));
+            let known = known.chain([(seat.node, own.to_string())]);
+            nodes.extend(known.map(|(number, fingerprint)| Member {
+                name: format!("node {number}"),
+                fingerprint,
+            }));
+        }
+        let witnesses = copy.below(WITNESSES);
+        let witnesses = witnesses.filter_map(|(_, value)| DiskName::parse(value.text()?));
+        let witnesses = witnesses.filter(|disk| disk.kind == HostKind::Witness);
+        all.extend(witnesses.map(|disk| Host {
+            disk,
+            node: None,
+            is_stopping: false,
+        }));
+        let cluster_view = &views.cluster;
+        let single = cluster_view.came_to.clone().unwrap_or_else(|| {
+            let wwid = cluster_view.disk.clone().unwrap_or_default();
+            let hosted = DiskName::parse(&seat.disk).map(|disk| disk.place(cluster));
+            hosted.unwrap_or_else(|| DiskPlace::new(wwid, seat.disk.clone(), seat.log_bytes))
+        });
+        let set = cluster_view.disks.clone();
+        let set = set.unwrap_or_else(|| DiskSet::of(vec![single]));
+        // A hosted disk that stopped responding before it got its vote must not block every later change.
+        let added = set.wanted.iter().filter(|disk| !set.counts(&disk.wwid));
+        let stalled = added.filter(|disk| !set.responds(&disk.wwid));
+        let stalled = stalled.filter(|disk| DiskName::parse(&disk.name).is_some());
+        let stalled: Vec<DiskPlace> = stalled.cloned().collect();
+        let is_stalled = set.next.is_empty() && !stalled.is_empty();
+        let coming = set.wanted.iter().chain(&set.next);
+        let coming: Vec<DiskPlace> = coming.chain(&cluster_view.next_disk).cloned().collect();
+        let spares = set.spares.iter().filter(|disk| !set.counts(&disk.wwid));
+        let spares = stalled.iter().chain(spares).take(DiskSet::SPARES_MAX);
+        Self {
+            all,
+            layout: Layout {
+                disks: set.present.clone(),
+                spares: spares.cloned().collect(),
+            },
+            is_changing: !coming.is_empty() && !is_stalled,
+            is_stalled,
+            coming,
+            silent: set.silent,
+            nodes,
+            position: copy.position(),
+        }
+    }
+
+    /// The change that leads to this layout.
+    pub(super) fn verb_for(&self, layout: &Layout) -> Option<Verb> {
+        Some(Verb::WantDisks {
+            disks: layout.disks.clone(),
+            spares: layout.spares.clone(),
+            present: self.layout.disks.first()?.clone(),
+        })
+    }
+
+    /// Whether the cluster uses any hosted disk.
+    pub(super) fn are_in_use(&self) -> bool {
+        let Layout { disks, spares } = &self.layout;
+        let mut named = disks.iter().chain(spares).chain(&self.coming);
+        named.any(|disk| DiskName::parse(&disk.name).is_some())
+    }
+
+    /// The machines whose disks are in use, or that the policy may choose.
+    pub(super) fn candidates(&self) -> impl Iterator<Item = &Host> {
+        let hosts = self.all.iter().enumerate().filter(|(index, host)| {
+            let is_used = self.role(host.disk.fingerprint) != UNUSED;
+            *index < CANDIDATE_NODES_MAX || host.node.is_none() || is_used
+        });
+        hosts.map(|(_, host)| host)
+    }
+
+    pub(super) fn role(&self, host: Fingerprint) -> &'static str {
+        if has(&self.layout.disks, host) {
+            "votes"
+        } else if has(&self.layout.spares, host) {
+            "spare"
+        } else {
+            UNUSED
+        }
+    }
+
+    /// The hosted disk that is the whole set.
+    pub(super) fn decides_alone(&self) -> Option<&DiskName> {
+        let mut disks = self.all.iter().map(|host| &host.disk);
+        let voter = disks.find(|disk| has(&self.layout.disks, disk.fingerprint));
+        voter.filter(|_| self.layout.disks.len() == 1)
+    }
+
+    /// What the machine with this key has to know.
+    pub(super) fn roster(&self, host: Fingerprint) -> Roster {
+        let votes = has(&self.layout.disks, host);
+        Roster {
+            votes,
+            is_only_disk: votes && self.layout.disks.len() == 1,
+            ..Roster::new(self.position, self.nodes.clone())
+        }
+    }
+}
+
+const UNUSED: &str = "unused";
+
+fn has(disks: &[DiskPlace], host: Fingerprint) -> bool {
+    let mut hosted = disks.iter().filter_map(|disk| DiskName::parse(&disk.name));
+    hosted.any(|disk| disk.fingerprint == host)
+}

@@ -1,0 +1,248 @@
+//! This node's part in quorum disks that nodes and witnesses host: it serves its own, probes the others, and as the
+//! owner applies the [`policy`].
+//!
+//! | file | job |
+//! |---|---|
+//! | `hosts` | what the database says about these disks |
+//! | `witnesses` | inviting and admitting a witness |
+//! | `stopping` | moving the decision away from a node before it is stopped |
+
+mod hosts;
+mod stopping;
+mod witnesses;
+
+use super::people::{Waiting, Whom};
+use super::{Fate, Places, Plan, Seat, ServeError, Service, clock, telling};
+use crate::host::now;
+use crate::service::events::Journal;
+use crate::service::hosted::policy::{self, Layout};
+use crate::service::hosted::{Caller, DiskName, HostKind, Label, Probes, Server, Unit};
+use crate::service::identity::Identity;
+use crate::service::requests::{HostedDisk, HostedDisks};
+use hosts::Hosts;
+use quorum_core::Instant;
+use quorum_core::change::Verb;
+use quorum_core::database::Database;
+use quorum_core::ids::ClusterId;
+use quorum_core::membership::Role;
+use quorum_core::times::Times;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// From one look at the database and the probes to the next.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// A wish that has changed nothing is repeated after this time.
+const ASK_AGAIN: Duration = Duration::from_secs(2);
+
+/// A disk that has not responded for this long is reported. A restart of its service takes less.
+const SILENCE_MIN: Duration = Duration::from_secs(3);
+
+/// The state of that.
+pub(super) struct Hosting {
+    cluster: ClusterId,
+    caller: Arc<Caller>,
+    /// None in a cluster on shared disks.
+    own: Option<(Arc<Unit>, Server)>,
+    probes: Probes,
+    looks_at: Instant,
+    /// The layout that this node has last asked for, and when.
+    asked: Option<(Layout, Instant)>,
+    guests: Vec<witnesses::Pending>,
+    stops: Vec<stopping::Stop>,
+}
+
+impl Hosting {
+    /// Serves this node's disk if its cluster uses hosted ones. The file is created when it is missing.
+    pub(super) fn start(
+        places: &Places,
+        seat: &Seat,
+        times: Times,
+        identity: &Arc<Identity>,
+        copy: &Database,
+        journal: &Journal,
+    ) -> Result<Self, ServeError> {
+        let cluster = seat.id().ok_or(ServeError::NoCluster)?;
+        let host = identity.fingerprint();
+        let hosts = Hosts::of(copy, seat, cluster, host);
+        let mut own = None;
+        if hosts.are_in_use() {
+            let label = Label {
+                cluster: seat.name.clone(),
+                id: cluster,
+                times,
+                host,
+            };
+            let journal = journal.clone();
+            let report = move |text| {
+                journal.tell(telling::quorum_disk(text));
+            };
+            let unit = Arc::new(Unit::open(places, label, hosts.roster(host), report)?);
+            // A node has the list of nodes from its own database.
+            let server = Server::start(identity, &seat.listen, Arc::clone(&unit), |_, _| Ok(()))?;
+            own = Some((unit, server));
+        }
+        let unit = own.as_ref().map(|(unit, _)| Arc::clone(unit));
+        let caller = Caller::register(cluster, seat.number(), Arc::clone(identity), unit);
+        hosts.all.iter().for_each(|one| caller.locate(&one.disk));
+        Ok(Self {
+            cluster,
+            probes: Probes::new(Arc::clone(&caller)),
+            caller,
+            own,
+            looks_at: Instant::ZERO,
+            asked: None,
+            guests: Vec::new(),
+            stops: Vec::new(),
+        })
+    }
+}
+
+impl Service {
+    fn hosts(&self) -> Hosts {
+        let (copy, key) = (self.node.copy().database(), self.identity.fingerprint());
+        Hosts::of(copy, &self.seat, self.hosting.cluster, key)
+    }
+
+    /// Follows the database. A new node must be admitted to the disks before it needs them, and an evicted one shut out.
+    pub(super) fn mind_hosted_disks(&mut self) {
+        let Some((unit, _)) = &self.hosting.own else {
+            return;
+        };
+        let at = now();
+        if at < self.hosting.looks_at {
+            return;
+        }
+        self.hosting.looks_at = at + LOOK;
+        let hosts = self.hosts();
+        unit.set_roster(hosts.roster(self.identity.fingerprint()));
+        for one in &hosts.all {
+            self.hosting.caller.locate(&one.disk);
+        }
+        let probed = hosts.candidates().map(|one| {
+            let roster = hosts.roster(one.disk.fingerprint);
+            (one.disk.clone(), roster)
+        });
+        self.hosting.probes.watch(probed.collect());
+        self.welcome_witnesses(&hosts);
+        self.go_on_with_stops();
+        if matches!(self.node.role(at), Role::Owner { .. })
+            && self.hosting.stops.is_empty()
+            && let Some(layout) = self.wanted_layout(&hosts, None)
+        {
+            self.ask_for_layout(&hosts, layout);
+        }
+    }
+
+    /// What the policy wants, if this node is about to stop. None while the set is changing.
+    fn wanted_layout(&self, hosts: &Hosts, stopping: Option<&str>) -> Option<Layout> {
+        if hosts.is_changing || self.seat.without_disk {
+            return None;
+        }
+        let candidates = hosts.candidates().map(|one| {
+            let disk = one.disk.place(self.hosting.cluster);
+            let answers = self.hosting.probes.responds(one.disk.fingerprint);
+            policy::Host {
+                is_witness: one.disk.kind == HostKind::Witness,
+                responds: answers && !hosts.silent.contains(&disk.wwid),
+                is_stopping: one.is_stopping || stopping == Some(&one.disk.host),
+                disk,
+            }
+        });
+        let candidates: Vec<policy::Host> = candidates.collect();
+        let withdrawn =
+            (hosts.is_stalled && hosts.layout.is_hosted()).then(|| hosts.layout.clone());
+        let wanted = policy::wanted(&hosts.layout, &candidates).or(withdrawn);
+        // A service that has just started has heard from nobody yet.
+        wanted.filter(|_| self.has_probed(hosts))
+    }
+
+    fn has_probed(&self, hosts: &Hosts) -> bool {
+        let mut probed = hosts.candidates();
+        probed.all(|one| self.hosting.probes.has_result(one.disk.fingerprint))
+    }
+
+    fn ask_for_layout(&mut self, hosts: &Hosts, layout: Layout) {
+        let asked = self.hosting.asked.as_ref();
+        let is_asked = asked.is_some_and(|(same, at)| *same == layout && now() < *at + ASK_AGAIN);
+        if is_asked || self.people.is_asking() {
+            return;
+        }
+        let Some(verb) = hosts.verb_for(&layout) else {
+            return;
+        };
+        self.hosting.asked = Some((layout, now()));
+        self.ask_for_hosts(verb, "the machines that host a quorum disk have changed");
+    }
+
+    fn ask_for_hosts(&mut self, verb: Verb, reason: &str) {
+        let who = self.name_of(self.me);
+        let request = self.request(verb, who, reason.to_owned(), false, None);
+        let ticket = self.people.take(Waiting::new(Whom::Nobody, None, false));
+        self.node.ask(clock(), ticket, request);
+    }
+
+    /// Disks that do not respond although their machine should be up, and why.
+    pub(super) fn hosted_troubles(&self) -> Vec<String> {
+        if self.hosting.own.is_none() {
+            return Vec::new();
+        }
+        let mut up = self.members();
+        up.insert(self.me);
+        let hosts = self.hosts();
+        let expected = hosts.candidates();
+        let expected = expected.filter(|one| one.node.is_none_or(|node| up.contains(&node)));
+        let troubles = expected.filter_map(|one| {
+            let why = (self.hosting.probes).failure(one.disk.fingerprint, SILENCE_MIN)?;
+            let machine = one.disk.machine();
+            Some(format!(
+                "the quorum disk of {machine} does not respond: {why}"
+            ))
+        });
+        troubles.collect()
+    }
+
+    /// The machine whose disk is the only one that votes.
+    pub(super) fn decides_alone(&self) -> Option<DiskName> {
+        self.hosting.own.as_ref()?;
+        self.hosts().decides_alone().cloned()
+    }
+
+    /// Without the node whose disk decides alone there is no owner, so every lease ends.
+    pub(super) fn plan_without_decider(&self, what: String, node: &str) -> Plan {
+        let fates = self.node.views().groups.values().filter_map(|group| {
+            Some(Fate {
+                group: group.name.clone(),
+                from: Some(group.node()?.to_owned()),
+                to: None,
+                why: Some(format!(
+                    "needs the only quorum disk, which is on {node}; a witness would prevent that (qctl witness --help)"
+                )),
+                after_ms: None,
+            })
+        });
+        let groups = fates.collect();
+        Plan { what, groups }
+    }
+
+    pub(super) fn hosted_disks(&self) -> HostedDisks {
+        let hosts = self.hosts();
+        let listed = hosts.all.iter().filter(|_| self.hosting.own.is_some());
+        let disks = listed.map(|one| {
+            let (place, key) = (one.disk.place(self.hosting.cluster), one.disk.fingerprint);
+            let probes = &self.hosting.probes;
+            HostedDisk {
+                host: one.disk.host.clone(),
+                is_witness: one.disk.kind == HostKind::Witness,
+                role: hosts.role(key).to_owned(),
+                responds: probes.has_result(key).then(|| probes.responds(key)),
+                name: place.name,
+                wwid: place.wwid,
+            }
+        });
+        HostedDisks {
+            decides_alone: hosts.decides_alone().map(|disk| disk.host.clone()),
+            disks: disks.collect(),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Before the node whose disk decides alone is paused or leaves, the decision moves to another node's disk.
+//!
+//! The request waits for that, because its sender may switch the machine off as soon as it is answered, and a node
+//! that has left no longer follows the log.
+
+use crate::host::now;
+use crate::service::admin::Ask;
+use crate::service::node::Service;
+use crate::service::node::changes::Goal;
+use quorum_core::Instant;
+use quorum_core::change::Verb;
+use std::time::Duration;
+
+/// After this time the node stops anyway, with a warning. A shutdown waits ten seconds for progress.
+const MOVE_MAX: Duration = Duration::from_secs(8);
+
+/// A request that waits for the move.
+pub(super) struct Stop {
+    node: String,
+    ask: Ask,
+    verb: Verb,
+    goal: Option<Goal>,
+    until: Instant,
+}
+
+impl Service {
+    /// Makes the change; later, if it stops the node whose disk decides.
+    pub(in crate::service::node) fn make_when_disks_allow(
+        &mut self,
+        ask: Ask,
+        verb: Verb,
+        goal: Option<Goal>,
+    ) {
+        let (Verb::PauseNode { node, .. } | Verb::LeaveNode { node }) = &verb else {
+            return self.make(ask, verb, goal, Vec::new());
+        };
+        if self.decides_alone().is_none_or(|disk| disk.host != *node) {
+            return self.make(ask, verb, goal, Vec::new());
+        }
+        // A move would change the position that `--if` names. The owner makes it after the change then.
+        let terms = ask.body::<Option<crate::service::requests::Terms>>();
+        let is_conditional = terms.is_ok_and(|terms| terms.is_some_and(|it| it.only_at.is_some()));
+        let waits = if is_conditional {
+            Duration::ZERO
+        } else {
+            MOVE_MAX
+        };
+        self.hosting.stops.push(Stop {
+            node: node.clone(),
+            ask,
+            verb,
+            goal,
+            until: now() + waits,
+        });
+        self.go_on_with_stops();
+    }
+
+    pub(super) fn go_on_with_stops(&mut self) {
+        for stop in std::mem::take(&mut self.hosting.stops) {
+            let hosts = self.hosts();
+            let decides = hosts.decides_alone().filter(|disk| disk.host == stop.node);
+            let away = decides.and_then(|disk| {
+                let wwid = disk.place(self.hosting.cluster).wwid;
+                let wanted = self.wanted_layout(&hosts, Some(&stop.node))?;
+                (wanted.disks.len() > 1 || wanted.disks[0].wwid != wwid).then_some(wanted)
+            });
+            let may_move = away.is_some() || hosts.is_changing || !self.has_probed(&hosts);
+            if may_move && now() < stop.until {
+                if let Some(layout) = away {
+                    self.ask_for_layout(&hosts, layout);
+                }
+                self.hosting.stops.push(stop);
+                continue;
+            }
+            let has_others = hosts.all.iter().filter(|one| one.node.is_some()).count() > 1;
+            let warning = decides.filter(|_| has_others).map(|disk| {
+                let node = &disk.host;
+                format!(
+                    "the quorum disk of {node} still decides alone: while {node} is off, no other node runs a group"
+                )
+            });
+            self.make(
+                stop.ask,
+                stop.verb,
+                stop.goal,
+                warning.into_iter().collect(),
+            );
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Inviting and admitting a witness. It is admitted when the database has its disk's name.
+
+use super::hosts::{Hosts, WITNESSES};
+use crate::host::now;
+use crate::service::admin::{Ask, Problem};
+use crate::service::comms::Guest;
+use crate::service::hosted::witness::{WitnessAdmission, WitnessRequest};
+use crate::service::hosted::{DiskName, HostKind};
+use crate::service::node::{Service, network};
+use crate::service::requests::{Invitation, InviteWitness};
+use quorum_core::Instant;
+use quorum_core::change::{Verb, code};
+use quorum_core::views::check_name;
+use std::time::Duration;
+
+/// A set has five disks at most.
+const WITNESSES_MAX: usize = 5;
+
+/// The owner has this long to record a witness.
+const ADMISSION_MAX: Duration = Duration::from_secs(50);
+
+/// A witness that waits for that.
+pub(super) struct Pending {
+    guest: Guest,
+    disk: DiskName,
+    until: Instant,
+}
+
+impl Service {
+    pub(in crate::service::node) fn invite_witness(&mut self, ask: Ask, invite: &InviteWitness) {
+        if self.hosting.own.is_none() || !self.hosts().layout.is_hosted() {
+            let what = "this cluster uses shared quorum disks, so a witness would have no vote";
+            let next = "qctl cluster disk --help   (how to add shared disks)";
+            return ask.reply.fail(Problem::new(code::REFUSED, what, next));
+        }
+        let invitations = &self.net.invitations;
+        let addresses = network::records_addresses(&self.seat);
+        let open_for = Duration::from_millis(invite.for_ms);
+        match invitations.invite(now(), open_for, addresses, self.identity.fingerprint()) {
+            Ok(token) => {
+                invitations.reserve_for_witness(&token);
+                let token = token.to_string();
+                ask.reply.answer(Invitation { token });
+            }
+            Err(why) => {
+                let next = "qctl cluster invite --witness --for 15m";
+                let problem = Problem::new(code::REFUSED, why.to_string(), next);
+                ask.reply.fail(problem);
+            }
+        }
+    }
+
+    /// Takes a guest that wants to be a witness, and refuses one whose invitation is of the other kind. A new node is
+    /// given back.
+    pub(in crate::service::node) fn unless_witness(&mut self, guest: Guest) -> Option<Guest> {
+        let request = serde_json::from_slice::<WitnessRequest>(guest.request()).ok();
+        let key = guest.fingerprint();
+        let is_invited = self.net.invitations.allows(now(), key, request.is_some());
+        match (request, is_invited) {
+            (None, true) => return Some(guest),
+            (None, false) => guest.refuse("this invitation is for a witness: qctl witness join"),
+            (Some(_), false) => guest.refuse(
+                "this invitation is for a node; a witness needs one from: qctl cluster invite --witness",
+            ),
+            (Some(request), true) => {
+                let disk = DiskName::new(HostKind::Witness, &request.witness, &request.addresses, key);
+                match self.refuse_witness(&request, &disk) {
+                    Some(why) => guest.refuse(&why),
+                    None => self.record_witness(guest, disk),
+                }
+            }
+        }
+        None
+    }
+
+    fn refuse_witness(&self, request: &WitnessRequest, disk: &DiskName) -> Option<String> {
+        let (cluster, id, name) = (&self.seat.name, &self.seat.cluster, &disk.host);
+        if let Err(why) = check_name(name) {
+            return Some(format!("the name of the witness {why}"));
+        }
+        if request.belongs_to.as_ref().is_some_and(|other| other != id) {
+            return Some(format!(
+                "this machine is a witness of another cluster than {cluster}"
+            ));
+        }
+        if request.node_of.as_ref() == Some(id) {
+            return Some(format!(
+                "this machine is a node of {cluster}, and hosts a quorum disk for it already"
+            ));
+        }
+        if DiskName::parse(&disk.to_string()).as_ref() != Some(disk) {
+            return Some("a witness needs an address at which the nodes reach it".into());
+        }
+        let hosts = self.hosts();
+        for other in hosts.all.iter().map(|host| &host.disk) {
+            let (same_name, same_key) =
+                (other.host == *name, other.fingerprint == disk.fingerprint);
+            let machine = other.machine();
+            if same_key && (!same_name || other.kind != disk.kind) {
+                return Some(format!("{cluster} knows this machine as the {machine}"));
+            }
+            if same_name && !same_key {
+                return Some(format!("{cluster} has a {machine} already"));
+            }
+        }
+        let others = hosts.all.iter().filter(|host| host.node.is_none());
+        let is_full = others.filter(|host| host.disk.host != *name).count() >= WITNESSES_MAX;
+        is_full.then(|| format!("a cluster has at most {WITNESSES_MAX} witnesses"))
+    }
+
+    fn record_witness(&mut self, guest: Guest, disk: DiskName) {
+        let key = format!("{WITNESSES}/{}/disk", disk.host);
+        let entries = vec![(key, disk.to_string().into())];
+        self.ask_for_hosts(Verb::SetConfig { entries }, "a witness was invited");
+        let until = now() + ADMISSION_MAX;
+        self.hosting.guests.push(Pending { guest, disk, until });
+    }
+
+    /// Answers the witnesses that are recorded now, and those whose time is over.
+    pub(super) fn welcome_witnesses(&mut self, hosts: &Hosts) {
+        for pending in std::mem::take(&mut self.hosting.guests) {
+            if hosts.all.iter().any(|host| host.disk == pending.disk) {
+                let admission = WitnessAdmission {
+                    cluster: self.seat.name.clone(),
+                    id: self.seat.cluster.clone(),
+                    profile: self.seat.profile.clone(),
+                    roster: hosts.roster(pending.disk.fingerprint),
+                };
+                let answer = serde_json::to_vec(&admission).unwrap_or_default();
+                pending.guest.welcome(answer);
+            } else if now() >= pending.until {
+                let why = "the cluster did not record the witness in time; does it have an owner?";
+                pending.guest.refuse(why);
+            } else {
+                self.hosting.guests.push(pending);
+            }
+        }
+    }
+}
