@@ -328,8 +328,11 @@ impl Service {
         };
         let waits_for = match &waiting.answer {
             None => Some("the owner of the quorum disk to answer".to_owned()),
+            // A node that has left gets no more news, so it would wait for ever.
             Some(Answer::Done { position, .. })
-                if waiting.patient && !(waiting.everywhere && self.knows(*position)) =>
+                if waiting.patient
+                    && !(waiting.everywhere && self.knows(*position))
+                    && !self.node.has_left() =>
             {
                 Some("every node to apply it".to_owned())
             }
