@@ -270,14 +270,14 @@ impl Work {
                 Step::Release => self.with_arbiter(Arbiter::release),
                 Step::Park => self.with_arbiter(Arbiter::park),
                 Step::LookForMark => self.with_arbiter(Arbiter::handed_over),
-                Step::Report(Turn::Held) => self.report_hold(News::Held),
-                Step::Report(Turn::Owner) => self.report_hold(News::Owner),
-                Step::Report(Turn::Ended(ended)) => (self.report)(News::Ended(ended), None),
-                Step::Report(Turn::CannotContend(why)) => {
-                    (self.report)(News::CannotContend(why), None);
-                }
+                Step::Report(turn) => match turn {
+                    Turn::Held => self.report_hold(News::Held),
+                    Turn::Owner => self.report_hold(News::Owner),
+                    Turn::Ended(ended) => (self.report)(News::Ended(ended), None),
+                    Turn::CannotContend(why) => (self.report)(News::CannotContend(why), None),
+                },
                 // What a later core may ask for is none of this program's.
-                Step::Report(_) | _ => {}
+                _ => {}
             }
         }
     }
