@@ -166,7 +166,11 @@ impl World {
     pub(crate) fn address(&self, host: &str) -> String {
         let [.., high, low] = std::process::id().to_be_bytes();
         let place = HOSTS.iter().position(|one| *one == host).unwrap();
-        let last = 1 + usize::from(self.number) * HOSTS.len() + place;
+        let worlds = 254 / HOSTS.len();
+        let number = usize::from(self.number);
+        let last = 1 + number % worlds * HOSTS.len() + place;
+        // When the last byte is used up, the addresses go on far from those of neighbouring processes.
+        let high = (usize::from(high) + number / worlds * 64) % 255;
         format!("127.{high}.{low}.{last}:47000")
     }
 
