@@ -193,6 +193,7 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let docs = std::fs::read_dir(root.join("docs")).unwrap();
         let mut pages: Vec<_> = docs.map(|page| page.unwrap().path()).collect();
+        pages.retain(|page| page.extension().is_some_and(|ending| ending == "md"));
         pages.push(root.join("README.md"));
         let mut lines: Vec<String> = Vec::new();
         for page in pages {
