@@ -230,6 +230,10 @@ impl Service {
 
     /// Does the change touch a group that runs, and is no node off that may have what the others lack?
     fn is_final(&self, verb: &Verb) -> bool {
+        // Typed again, it changes nothing, and must end as it did the first time.
+        if matches!(verb, Verb::CreateGroup { .. }) {
+            return false;
+        }
         let views = self.node.views();
         let prospects = Prospect::of(verb, views);
         let Some(group) = prospects.first().map(Prospect::group) else {
