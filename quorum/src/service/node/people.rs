@@ -55,6 +55,8 @@ pub(super) struct Waiting {
     everywhere: bool,
     /// Since when its goal is reached.
     reached: Option<Instant>,
+    /// Since when it has been without an answer on a node that has left.
+    stranded: Option<Instant>,
     /// There is news for it.
     has_news: bool,
     /// What people are told beside its outcome.
@@ -77,6 +79,7 @@ impl Waiting {
             answer: None,
             everywhere: false,
             reached: None,
+            stranded: None,
             has_news: false,
             remarks: Vec::new(),
             waiter: String::new(),
@@ -326,6 +329,13 @@ impl Service {
                 Waiting { whom, ..waiting }
             }
         };
+        if waiting.answer.is_none()
+            && self.node.has_left()
+            && now >= *waiting.stranded.get_or_insert(now) + LAST_ANSWER_MAX
+        {
+            let why = "this machine left the cluster before the answer came; ask another node";
+            waiting.answer = Some(Answer::Unknown { why: why.into() });
+        }
         let waits_for = match &waiting.answer {
             None => Some("the owner of the quorum disk to answer".to_owned()),
             // A node that has left gets no more news, so it would wait for ever.
@@ -455,6 +465,9 @@ impl Service {
         kept
     }
 }
+
+/// A node that has left asks no owner again, so only an answer that is under way can still come.
+const LAST_ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// Who waits for news is looked at so often without any.
 const LOOK: Duration = Duration::from_millis(20);
