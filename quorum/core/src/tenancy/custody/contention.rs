@@ -60,6 +60,8 @@ pub struct Contention {
     wanted: bool,
     /// It only stands in line: how that ends is nobody's news.
     in_line: bool,
+    /// The present arbiter has reported a hold, so its end is news even if the node only stands in line by now.
+    has_held: bool,
     asks_first: bool,
     leaves: bool,
     runs: bool,
@@ -155,14 +157,14 @@ impl Contention {
     /// The arbiter has an event.
     pub fn hear(&mut self, event: &Event) {
         if matches!(event, Event::Held { .. } | Event::Retaken { .. }) {
-            self.in_line = false;
+            (self.in_line, self.has_held) = (false, true);
             self.report(Turn::Held);
         } else if matches!(event, Event::Owner { .. }) {
             self.report(Turn::Owner);
         } else if let Event::Stopped(why) = event {
             self.was_refused = matches!(why, Stopped::Refused(_));
             self.must_rest = matches!(why, Stopped::SelfStop { .. });
-            if !self.in_line {
+            if std::mem::take(&mut self.has_held) || !self.in_line {
                 self.report(Turn::Ended(ended(why)));
             }
         }
