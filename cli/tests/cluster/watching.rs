@@ -26,10 +26,10 @@ fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
     world.kill_service("a");
     world.run("a", &["cluster", "start"]).done();
     world.run("a", &["config", "delete", "apps"]).done();
-    let mut third = watch.next();
+    let (mut second, mut third) = (second, watch.next());
     if third["anew"] == true {
         // Killed before it had written all that it had told, the service tells first what it still knows.
-        third = watch.next();
+        (second, third) = (third, watch.next());
     }
     assert_eq!(
         (&third["anew"], &third["deleted"]),
