@@ -15,8 +15,11 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 const FILE: &str = "quorum-disk.count";
+
+const ENDS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The marks of one disk. Holding them also keeps a second process from serving the file.
 #[derive(Debug)]
@@ -28,6 +31,23 @@ pub(super) struct Marks {
     count: u64,
 }
 
+/// A service that is ending holds the lock for a moment after it has stopped answering.
+fn lock(file: &File) -> io::Result<()> {
+    let until = Instant::now() + ENDS_WITHIN;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(()),
+            Err(TryLockError::WouldBlock) if Instant::now() < until => {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            Err(TryLockError::WouldBlock) => {
+                return Err(io::Error::other("another process serves it"));
+            }
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
+    }
+}
+
 impl Marks {
     pub(super) fn open(places: &Places, wwid: &str) -> io::Result<Self> {
         let open = |folder: &Path| {
@@ -37,13 +57,7 @@ impl Marks {
             options.open(folder.join(FILE))
         };
         let frequent = [open(&places.state)?, open(&places.run)?];
-        match frequent[0].try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                return Err(io::Error::other("another process serves it"));
-            }
-            Err(TryLockError::Error(error)) => return Err(error),
-        }
+        lock(&frequent[0])?;
         let folders = [&places.state, &places.run, &places.config];
         let counts = folders.map(|folder| read(&folder.join(FILE), wwid));
         Ok(Self {
