@@ -142,6 +142,7 @@ const MEMBERSHIP: &[(membership::Guard, Witness)] = &[
         membership::Guard::EveryNodeAnswers,
         Script("an_evicted_node_is_asked_for_its_promise_too"),
     ),
+    (membership::Guard::RemovedNodesAreMissed, Seed(5_000_069)),
     (
         membership::Guard::PromiseNamesLife,
         Script("a_promise_to_a_former_life_is_worth_nothing"),

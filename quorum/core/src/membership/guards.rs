@@ -54,6 +54,8 @@ crate::guards::guards! {
     AskerIsBound,
     /// A question counts when every node has answered, expelled ones too.
     EveryNodeAnswers,
+    /// For a minute after a node was removed from the database, no question counts.
+    RemovedNodesAreMissed,
     /// An answer counts for the life that asked.
     PromiseNamesLife,
     /// What all promise gives time alone.

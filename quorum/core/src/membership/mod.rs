@@ -116,6 +116,8 @@ pub struct Membership {
     grants: Grants,
     /// U: when this node last promised to count the leases under earlier owners from then on.
     promised: Option<Instant>,
+    /// When a node was last removed from this node's database.
+    removed_at: Option<Instant>,
     term: Option<Term>,
     succession: Succession,
     quorum_disk: QuorumDisk,
@@ -152,6 +154,7 @@ impl Membership {
             beats: Beats::new(now),
             grants: Grants::default(),
             promised: None,
+            removed_at: None,
             term: None,
             succession: Succession::new(times.discovery),
             quorum_disk: QuorumDisk::default(),
@@ -175,6 +178,9 @@ impl Membership {
     /// Every node of this node's database, itself too. Expelled ones stay in it until everything of theirs is over.
     pub fn nodes(&mut self, now: Instant, nodes: &BTreeMap<NodeNumber, NodeStanding>) {
         self.listen(now);
+        if self.nodes.keys().any(|node| !nodes.contains_key(node)) {
+            self.removed_at = Some(now);
+        }
         self.nodes.clone_from(nodes);
         self.peers.retain(|node, _| nodes.contains_key(node));
         for node in nodes.keys().filter(|node| **node != self.me) {

@@ -5,11 +5,18 @@
 //! before the question. So what runs may go on for a lease from then on, as if the disk had answered.
 //!
 //! That gives time, and nothing else. Nothing is started, read or written by it.
+//!
+//! A disk with a volatile cache can forget that a node was evicted. That node could then take the disk without ever having promised
+//! anything. So promises give no time while the removal of a node may still be in such a cache.
 
 use super::datagram::{Body, Heard, Promise};
 use super::{Guard, Membership, NodeStanding};
 use crate::Instant;
 use crate::ids::NodeNumber;
+use std::time::Duration;
+
+/// A disk that ignores flushes has written its cache back after this time. Linux does so after 30 to 35 s.
+const WRITTEN_BACK: Duration = Duration::from_mins(1);
 
 impl Membership {
     /// An owner asks, or one whose disk is silent.
@@ -49,6 +56,10 @@ impl Membership {
         };
         // Without any other node the question is answered when it is asked.
         let asked_last = self.beats.latest()?;
+        let is_recent = |removed_at: Instant| asked_last < removed_at + WRITTEN_BACK;
+        if self.removed_at.is_some_and(is_recent) && self.stands(Guard::RemovedNodesAreMissed) {
+            return None;
+        }
         let mut others = self.nodes.iter().filter(asked);
         others.try_fold(asked_last, |since, (node, _)| {
             Some(since.min(*term.answered.get(node)?))

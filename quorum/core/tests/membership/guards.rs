@@ -97,6 +97,10 @@ const WITNESSES: &[(Guard, &str)] = &[
         "an_expelled_node_is_asked_for_its_promise_too",
     ),
     (
+        Guard::RemovedNodesAreMissed,
+        "promises_give_no_time_while_the_disk_may_forget_an_eviction",
+    ),
+    (
         Guard::PromiseNamesLife,
         "a_promise_to_a_former_life_is_worth_nothing",
     ),

@@ -45,7 +45,9 @@ fn a_seed_that_once_broke_a_promise_keeps_it() {
     // Two owners began an epoch of one number, since the disk had lost the first: a member took the one for the other.
     //
     // An evicted node had won the disk, its log ended before it took the mark, and the node gave orders in its next epoch.
-    for seed in [3_646_718_133, 7_000_174, 7_100_172, 881_501_696] {
+    //
+    // The disk lost an eviction. The evicted node took it, and counted the leases without the promises that it had never given.
+    for seed in [3_646_718_133, 7_000_174, 7_100_172, 881_501_696, 5_000_069] {
         let report = run(seed, Guards::default(), false);
         assert!(
             report.violations.is_empty(),
