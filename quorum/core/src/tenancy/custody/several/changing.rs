@@ -17,7 +17,7 @@ use std::time::Duration;
 /// A spare takes the place of a disk that has not responded for this long.
 const SPARE_AFTER: Duration = Duration::from_mins(1);
 
-/// A disk is reported after this many challenge waits: a new owner may need two to take it.
+/// A disk that an owner has not had yet is reported after this many challenge waits: it may need two to take it.
 const SILENT_AFTER_WAITS: u32 = 3;
 
 /// Do all nodes know that the cluster has a set? One that does not would take the first disk for all there is.
@@ -45,6 +45,7 @@ impl Several {
         for disk in &mut self.disks {
             let since = disk.silent_since.unwrap_or(link.at());
             disk.silent_since = (!disk.is_current()).then_some(since);
+            disk.was_current |= disk.is_current();
         }
         let step = self.complete().or_else(|| self.note_silence(link));
         let step = step.or_else(|| self.start(link));
@@ -108,7 +109,10 @@ impl Several {
         let patience = link.times().challenge_wait * SILENT_AFTER_WAITS;
         let is_silent = |place: &DiskPlace| {
             let was = !known.responds(&place.wwid);
-            !self.is_current(place) && (was || self.is_silent_for(link, place, patience))
+            let has_dropped_out = (self.disk(&place.wwid))
+                .is_some_and(|disk| disk.was_current && disk.progress().is_none());
+            let is_due = was || has_dropped_out || self.is_silent_for(link, place, patience);
+            is_due && !self.is_current(place)
         };
         let all = known.all();
         let silent = all.iter().filter(|place| is_silent(place));

@@ -84,6 +84,8 @@ pub(super) struct Disk {
     pub(super) challenged: Option<(NodeNumber, Instant)>,
     /// Since when the owner cannot write to it.
     pub(super) silent_since: Option<Instant>,
+    /// It has had the log of this term.
+    pub(super) was_current: bool,
     /// What was last reported to be wrong with it.
     trouble: Option<String>,
 }
@@ -104,6 +106,7 @@ impl Disk {
             looks_again_at: Instant::ZERO,
             challenged: None,
             silent_since: None,
+            was_current: false,
             trouble: None,
         }
     }

@@ -118,6 +118,7 @@ impl Several {
         }
         self.announcement = Announcement::None;
         for disk in &mut self.disks {
+            disk.was_current = false;
             if disk.progress().is_some() && disk.stand != Stand::Parking {
                 disk.close(link);
             }
