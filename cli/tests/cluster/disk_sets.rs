@@ -139,6 +139,26 @@ fn a_cluster_begins_on_three_disks_and_starts_again_on_any_two() {
 }
 
 #[test]
+fn a_node_that_has_lost_its_copy_and_its_first_disk_starts_on_the_other_two() {
+    let mut world = World::cluster(&["a"]);
+    let _new = add(&world);
+    set(&world, "a", "open");
+    let state = world.file("a").join("state");
+    until("the node to remember three disks", || {
+        let kept = std::fs::read(state.join("disk-set")).ok()?;
+        let seat = std::fs::read_to_string(state.join("seat.json")).ok()?;
+        let disks = String::from_utf8_lossy(&kept).matches("iscsi://").count();
+        (disks == 3 && seat.contains("wwid")).then_some(())
+    });
+    world.kill_host("a");
+    world.silence_disk();
+    std::fs::remove_file(state.join("database")).unwrap();
+    world.run("a", &["cluster", "start"]).done();
+    until_owner(&world, "a");
+    assert_eq!(shop(&world, "a"), "open");
+}
+
+#[test]
 fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_cluster() {
     let world = World::cluster(&["a", "b", "c"]);
     let [second, third] = add(&world);

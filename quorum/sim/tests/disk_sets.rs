@@ -47,6 +47,16 @@ fn sets_keep_their_promises_and_heal() {
     }
 }
 
+/// The last node that may contend has lost its copy of the database, and the disk that its seat names was wiped.
+#[test]
+fn a_node_without_a_copy_looks_at_every_disk_that_it_knew() {
+    for seed in [5_000_162, 5_000_402] {
+        holds(&format!("seed {seed}"), |tells| {
+            run(seed, Guards::default(), tells)
+        });
+    }
+}
+
 #[test]
 fn one_fault_while_the_set_changes_harms_nothing() {
     let end = lives() - lives_on_the_way();

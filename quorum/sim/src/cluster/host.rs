@@ -11,7 +11,7 @@ use quorum_core::database::Standing as Place;
 use quorum_core::ids::{Epoch, NodeNumber, Position};
 use quorum_core::membership::Datagram;
 use quorum_core::node::Node;
-use quorum_core::tenancy::custody::{self, Custody, Slot, Start};
+use quorum_core::tenancy::custody::{self, Custody, LastSet, Slot, Start};
 use quorum_core::update::Copy;
 use std::collections::VecDeque;
 
@@ -66,6 +66,8 @@ pub(super) struct Host {
     pub(super) custody: Custody,
     /// Where its service begins when it starts.
     pub(super) seat: Seat,
+    /// The set of disks that its copy has last named.
+    pub(super) set: Option<LastSet>,
     pub(super) monitors: Monitors,
     /// When it is looked after next, by the world's time.
     pub(super) wakes_at: Option<Instant>,
@@ -95,6 +97,7 @@ impl Host {
             slots: Slots::default(),
             custody: Custody::new(Start::default()),
             seat: Seat::default(),
+            set: None,
             monitors: Monitors::default(),
             wakes_at: None,
         }
@@ -104,6 +107,7 @@ impl Host {
     pub(super) fn begin_at_its_disk(&mut self, guards: custody::Guards) {
         let start = Start {
             came_to: self.seat.wwid.clone(),
+            set: self.set.clone(),
             ..Start::default()
         };
         self.custody = Custody::new(start).with_guards(guards);

@@ -6,7 +6,8 @@ use super::step::Step;
 use super::writer::Writer;
 use quorum_core::Instant;
 use quorum_core::arbitration::Arbitration;
-use quorum_core::tenancy::custody::{Contention, LogJob, LogNews, News, Output, Slot};
+use quorum_core::node::Node;
+use quorum_core::tenancy::custody::{Contention, LastSet, LogJob, LogNews, News, Output, Slot};
 use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
 use scsi::reservation::Key;
@@ -116,12 +117,20 @@ impl World {
                 }
             }
             Output::Voters(voters) => {
+                let host = self.host(number);
+                let node = host.node.as_ref();
+                let after = |node: &Node| LastSet::after(host.set.as_ref(), node.copy().database());
+                if let Some(set) = node.and_then(after) {
+                    host.set = Some(set);
+                }
                 let disks = voters.iter();
                 let disks: Vec<usize> = disks
                     .filter_map(|(_, place)| self.disk_named(&place.wwid))
                     .collect();
-                let is_left = !disks.contains(&self.hosts[&number].seat.disk);
-                if let Some(disk) = disks.first().filter(|_| is_left) {
+                let seat = &self.hosts[&number].seat;
+                let own = disks.iter().find(|disk| **disk == seat.disk);
+                let is_kept = own.is_some() && seat.wwid.is_some();
+                if let Some(disk) = own.or(disks.first()).filter(|_| !is_kept) {
                     self.keep_seat(number, *disk);
                 }
             }

@@ -17,6 +17,7 @@
 mod contention;
 mod guards;
 mod io;
+mod last_set;
 mod link;
 mod several;
 mod single;
@@ -29,6 +30,7 @@ pub use io::{
     ArbiterOrder, Brought, Ended, Hold, LogClaim, LogJob, LogNews, LogState, News, Output, Report,
     Slot,
 };
+pub use last_set::LastSet;
 pub use link::OWNER;
 pub use term_log::{Replayed, TermLog};
 
@@ -48,6 +50,8 @@ pub struct Start {
     pub without_disk: bool,
     /// The machine did, and what has changed meanwhile is not on the disk yet.
     pub returns: bool,
+    /// The set of disks that the machine has last known.
+    pub set: Option<LastSet>,
 }
 
 /// A node's quorum disks.

@@ -3,12 +3,12 @@
 //! The way to another single disk is decided by [`Disks`]; this file connects it to the node and to the slots.
 
 use super::super::disks::{self, Disks, Input, Sight};
-use super::Start;
 use super::io::{
     ArbiterOrder, Brought, Ended, Hold, LogClaim, LogJob, LogNews, News, Output, Report, Slot,
 };
 use super::link::{Link, Wish};
 use super::several::{Bequest, Lead};
+use super::{LastSet, Start};
 use crate::Instant;
 use crate::database::Database;
 use crate::ids::{Mode, Position};
@@ -49,11 +49,17 @@ pub(super) struct Single {
     first_set: Option<Position>,
     /// The log of this disk names a set.
     lead: Option<Lead>,
+    /// The set that this disk belonged to when the service last ran.
+    remembered: Option<LastSet>,
 }
 
 impl Single {
     pub(super) fn new(slot: Slot, start: Start) -> Self {
+        // After a recovery the seat names a disk outside of the old set.
+        let is_own = |place: &DiskPlace| Some(&place.wwid) == start.came_to.as_ref();
+        let remembered = start.set.filter(|set| set.disks.iter().any(is_own));
         Self {
+            remembered,
             way: Disks::new(start.came_to),
             slot,
             wish: Wish::Nothing,
@@ -97,7 +103,10 @@ impl Single {
     /// What the rules for several disks begin with, if they apply by now. A disk that is held stays so.
     pub(super) fn hand_on(&mut self, link: &mut Link<'_>) -> Option<Bequest> {
         let by_copy = || Lead::of(link.node.views(), link.node.copy().position());
-        let lead = self.lead.take().or_else(by_copy)?;
+        let remembered = self.remembered.take();
+        let remembered = remembered.filter(|set| !set.is_behind(link.node.copy().database()));
+        let lead = self.lead.take().or_else(by_copy);
+        let lead = lead.or_else(|| remembered.map(Lead::from))?;
         link.log(self.slot, LogJob::Close);
         let named = |hold: &Hold| hold.wwid.as_ref().and_then(|wwid| lead.set.place(wwid));
         let held = self.hold.take().filter(|hold| named(hold).is_some());

@@ -2,9 +2,10 @@
 
 use crate::cluster::World;
 use crate::cluster::first::node_name;
-use quorum_core::database::Value;
+use quorum_core::database::{Database, Value};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
+use quorum_core::views::DiskSet;
 
 /// A node that was told to leave did so. It takes part again when somebody starts its service.
 fn has_left(world: &World, number: u8) -> bool {
@@ -35,6 +36,37 @@ fn is_left_behind(world: &World) -> Option<String> {
     })
 }
 
+/// What each copy and each log says about the nodes and the disks: the reason why nobody contends is usually there.
+fn state(world: &World) -> String {
+    let says = |database: &Database| {
+        let views = database.views();
+        let nodes = views.nodes.values().map(|node| match node.admitted {
+            _ if node.evicted => format!("{} (evicted)", node.name),
+            Some(_) => format!("{} (new)", node.name),
+            None => node.name.clone(),
+        });
+        let disks = views.cluster.disks.iter().flat_map(DiskSet::voters);
+        let disks: Vec<&str> = disks.map(|disk| disk.wwid.as_str()).collect();
+        let nodes: Vec<String> = nodes.collect();
+        format!("{}, nodes {nodes:?}, disks {disks:?}", database.position())
+    };
+    let mut lines = vec![format!("done: {}", says(&world.truth.database))];
+    for (number, host) in &world.hosts {
+        if let Some(node) = &host.node {
+            let seat = &world.disks[host.seat.disk].wwid;
+            let copy = says(node.copy().database());
+            lines.push(format!("copy of {number}, seated at {seat}: {copy}"));
+        }
+    }
+    for disk in &world.disks {
+        if let Some(log) = disk.log.look() {
+            let (wwid, claimed, log) = (&disk.wwid, log.claimed, says(&log.database));
+            lines.push(format!("log of {wwid}, claimed by {claimed}: {log}"));
+        }
+    }
+    format!("\n  {}", lines.join("\n  "))
+}
+
 pub(super) fn is_complete(world: &World) -> Option<String> {
     let mut owners = 0;
     let belongs = |(number, _): &(&u8, _)| world.belongs(**number);
@@ -49,7 +81,12 @@ pub(super) fn is_complete(world: &World) -> Option<String> {
         match role {
             Some(Role::Owner { ordering: true }) => owners += 1,
             Some(Role::Member { .. }) => {}
-            other => return Some(format!("{number} is {other:?} after everything was healed")),
+            other => {
+                let state = state(world);
+                return Some(format!(
+                    "{number} is {other:?} after everything was healed{state}"
+                ));
+            }
         }
     }
     if owners != 1 {

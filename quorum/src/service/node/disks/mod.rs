@@ -5,6 +5,7 @@
 //! | this one | passes on orders and news; keeps the seat at a disk that counts |
 //! | `slots` | the threads of each disk |
 //! | `finder` | how this host names a disk |
+//! | `last_set` | remembers the set of disks outside of the database |
 //! | `release` | gives every disk back when the cluster is destroyed |
 //! | `reports` | what the journal gets |
 //! | `set` | what `status`, `plan` and `cluster check` say of a set of disks |
@@ -15,6 +16,7 @@
 mod alone;
 mod finder;
 mod giving_up;
+mod last_set;
 mod release;
 mod reports;
 mod set;
@@ -35,7 +37,9 @@ use crate::service::disk;
 use alone::Silence;
 use giving_up::GivingUp;
 use quorum_core::node;
-use quorum_core::tenancy::custody::{ArbiterOrder, Custody, LogNews, News, Output, Slot, Start};
+use quorum_core::tenancy::custody::{
+    ArbiterOrder, Custody, LastSet, LogNews, News, Output, Slot, Start,
+};
 use quorum_core::views::DiskPlace;
 use reports::Reports;
 use slots::OpenSlot;
@@ -52,6 +56,8 @@ pub(super) struct Disks {
     slots: BTreeMap<Slot, OpenSlot>,
     /// The disk with which the service began. All others are reached in the same way.
     seat: disk::Seat,
+    /// The set of disks that is kept with the seat.
+    last_set: Option<LastSet>,
     /// So many times the seat was to be written, and the last of them that was.
     seats: u64,
     seat_written: Arc<Mutex<u64>>,
@@ -66,7 +72,9 @@ impl Disks {
     /// # Errors
     /// When the OS has no thread to give.
     pub(super) fn new(own: disk::Seat, seat: &Seat, letters: Sender<Letter>) -> io::Result<Self> {
+        let last_set = last_set::read(&own.state_dir, seat);
         let start = Start {
+            set: last_set.clone(),
             came_to: seat.wwid.clone(),
             without_disk: seat.without_disk,
             returns: seat.returns,
@@ -75,6 +83,7 @@ impl Disks {
             custody: Custody::new(start),
             slots: BTreeMap::new(),
             seat: own.clone(),
+            last_set,
             seats: 0,
             seat_written: Arc::default(),
             reports: Reports::default(),
@@ -244,6 +253,11 @@ impl Service {
 
     /// A machine that loses its copy of the database has only its seat to find the cluster by. So that names a disk that counts.
     fn keep_seat_in_set(&mut self, found: &[(Slot, DiskPlace)]) {
+        let copy = self.node.copy().database();
+        if let Some(set) = LastSet::after(self.disks.last_set.as_ref(), copy) {
+            self.disks.last_set = Some(set);
+            self.write_seat();
+        }
         let Some(set) = &self.node.views().cluster.disks else {
             return;
         };
@@ -268,13 +282,18 @@ impl Service {
         self.disks.seats += 1;
         let (number, written) = (self.disks.seats, Arc::clone(&self.disks.seat_written));
         let (seat, state, journal) = (self.seat.clone(), self.state.clone(), self.journal.clone());
+        let set = self.disks.last_set.clone();
         let write = move || {
             let mut written = written.lock().unwrap_or_else(PoisonError::into_inner);
             if *written > number {
                 return;
             }
             *written = number;
-            if let Err(why) = seat.write(&state) {
+            let mut kept = seat.write(&state);
+            if let Some(set) = set {
+                kept = kept.and(last_set::write(&state, &seat, &set));
+            }
+            if let Err(why) = kept {
                 journal.tell(telling::trouble("state", why.to_string()));
             }
         };

@@ -3,6 +3,7 @@
 //! From the highest position down, the first log counts for which this holds: the disks whose logs are not ahead of it are a majority
 //! of the set in its last record. What a node remembers only tells it where to look.
 
+use super::super::LastSet;
 use super::super::guards::Guard;
 use super::super::link::Link;
 use super::Several;
@@ -31,6 +32,16 @@ impl Lead {
     /// A recovery counts for more than any position from before it.
     pub(super) const fn rank(&self) -> (DiskSince, Position) {
         (self.since, self.position)
+    }
+}
+
+impl From<LastSet> for Lead {
+    fn from(last: LastSet) -> Self {
+        Self {
+            set: DiskSet::of(last.disks),
+            since: last.since,
+            position: last.position,
+        }
     }
 }
 

@@ -1,0 +1,26 @@
+//! The file of the [`LastSet`]: the cluster's id and the set, in CBOR.
+
+use super::super::Seat;
+use crate::service::files;
+use quorum_core::tenancy::custody::LastSet;
+use std::io;
+use std::path::Path;
+
+/// In the state folder.
+const FILE: &str = "disk-set";
+
+/// A longer file is none of ours.
+const BYTES_MAX: u64 = 64 * 1024;
+
+/// The set of this seat's cluster. It only says where to look, so a file that cannot be read counts as none.
+pub(super) fn read(folder: &Path, seat: &Seat) -> Option<LastSet> {
+    let bytes = files::read(&folder.join(FILE), BYTES_MAX).ok()??;
+    let (cluster, set): (&str, LastSet) = minicbor::decode(&bytes).ok()?;
+    (cluster == seat.cluster).then_some(set)
+}
+
+pub(super) fn write(folder: &Path, seat: &Seat, set: &LastSet) -> io::Result<()> {
+    let bytes = minicbor::to_vec((&seat.cluster, set));
+    let bytes = bytes.map_err(|why| io::Error::other(why.to_string()))?;
+    files::replace(&folder.join(FILE), 0o644, &bytes)
+}
