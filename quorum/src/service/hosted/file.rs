@@ -264,3 +264,44 @@ fn read_record(file: &File, at: u64) -> io::Result<Option<Vec<u8>>> {
     file.read_exact_at(&mut bytes, at + 8)?;
     Ok((crc32fast::hash(&bytes) == sum).then_some(bytes))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorum_core::database::Value;
+    use quorum_core::tenancy::custody::Replayed;
+
+    /// The disk of the first of two nodes, whose machine lost its power. A line is an offset and the bytes from there on; the rest is
+    /// zeros. It stands for what users have stored, and is never written anew.
+    const FORMAT_1: &str = include_str!("format-1.hex");
+    const WWID: &str = "naa.3721b9ad6422a5d0";
+
+    #[test]
+    fn a_stored_disk_opens_with_its_reservation_its_log_and_its_set() {
+        let path = std::env::temp_dir().join(format!("qctl-format-1-{}", std::process::id()));
+        let file = File::create(&path).unwrap();
+        file.set_len(FILE_BYTES).unwrap();
+        for (at, bytes) in FORMAT_1.lines().filter_map(|line| line.split_once(' ')) {
+            let bytes = data_encoding::HEXLOWER.decode(bytes.as_bytes()).unwrap();
+            let at = u64::from_str_radix(at, 16).unwrap();
+            file.write_all_at(&bytes, at).unwrap();
+        }
+        let opened = DiskFile::open(&path, WWID).unwrap();
+        fs::remove_file(path).unwrap();
+        let Found::Disk(disk, unit, doubt) = opened else {
+            panic!("it is taken for no disk");
+        };
+        assert!(doubt.unwrap().contains("another machine id"));
+        assert!(unit.is_reserved() && disk.count() > 0);
+
+        let mut replayed = Replayed::default();
+        let log = qlog::open(Region(&disk.file), &mut replayed).unwrap();
+        let log = replayed.seen(&log).unwrap();
+        assert_eq!(log.claimed, log.database.position().epoch);
+        let shop = log.database.get("apps/shop");
+        assert_eq!(shop, Some(&Value::from("open")));
+        let set = log.database.views().cluster.disks.as_ref().unwrap();
+        assert_eq!((set.present.len(), set.spares.len()), (1, 1));
+        assert_eq!(set.present[0].wwid, WWID);
+    }
+}
