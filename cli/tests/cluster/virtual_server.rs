@@ -57,6 +57,32 @@ fn an_address_moves_with_its_group() {
 }
 
 #[test]
+fn a_probe_is_reset_while_its_group_is_frozen_or_stopped() {
+    let test = "virtual_server::a_probe_is_reset_while_its_group_is_frozen_or_stopped";
+    inside(test, || {
+        make_network();
+        let world = World::cluster(&["a"]);
+        let run = |args: &[&str]| world.run("a", args);
+        let connect = || std::net::TcpStream::connect("127.0.0.1:61000").map_err(|why| why.kind());
+        let is_reset = || connect().is_err_and(|why| why == std::io::ErrorKind::ConnectionRefused);
+        world.create_witness("a", "web").done();
+        let instance = world.runs_on("web");
+        run(&["resource", "add", "web.probe", "probe", "port=61000"]).done();
+        until("the port to answer", || connect().ok());
+
+        let service = world.service("a").unwrap();
+        kill(service, Signal::SIGSTOP).unwrap();
+        until("the port to be reset", || is_reset().then_some(()));
+        kill(service, Signal::SIGCONT).unwrap();
+        until("the port to answer again", || connect().ok());
+        assert_eq!(world.runs_on("web"), instance);
+
+        run(&["group", "stop", "web"]).done();
+        assert!(is_reset());
+    });
+}
+
+#[test]
 fn what_stood_still_runs_no_more_when_its_address_cannot_come_back() {
     let test = "virtual_server::what_stood_still_runs_no_more_when_its_address_cannot_come_back";
     inside(test, || {

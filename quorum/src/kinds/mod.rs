@@ -32,6 +32,7 @@ mod errand;
 pub mod handed_on;
 mod note;
 pub mod ocf;
+pub mod probe;
 pub mod program;
 
 use serde::{Deserialize, Serialize};

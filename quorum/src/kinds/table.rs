@@ -1,6 +1,6 @@
 //! The types by their names: what each is, what it wants to know, and what makes one.
 
-use super::{Kind, Outcome, Place, Trouble, address, filesystem, ocf, program, unit};
+use super::{Kind, Outcome, Place, Trouble, address, filesystem, ocf, probe, program, unit};
 use std::collections::BTreeMap;
 
 /// A type of resources.
@@ -77,6 +77,18 @@ const KINDS: &[About] = &[
             ),
         ],
         new: Some(address::new),
+    },
+    About {
+        name: "probe",
+        what: "a TCP port that answers only where the group runs, for the health checks of a load balancer",
+        parameters: &[
+            needed("port", "the port, such as 61000"),
+            optional(
+                "address",
+                "the address on which it listens; by default all of them",
+            ),
+        ],
+        new: Some(probe::new),
     },
     About {
         name: "ocf",

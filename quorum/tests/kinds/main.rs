@@ -8,6 +8,7 @@ mod address;
 mod agents;
 mod namespace;
 mod ocf;
+mod probe;
 mod program;
 
 use quorum::kinds::{Kind, Outcome, Place, Trouble};

@@ -1,0 +1,92 @@
+//! The thread that answers health checks. A TCP check only connects; any request gets HTTP's 200.
+
+use nix::poll::{PollFd, PollFlags, poll};
+use socket2::Socket;
+use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+
+/// Connections that have sent nothing yet. Beyond this number the oldest is closed, so idle ones cannot keep a check out.
+const WAITING_MAX: usize = 64;
+/// A connection that sends nothing is closed after this.
+const IDLE_MAX: Duration = Duration::from_secs(5);
+const LOOK_EVERY_MS: u16 = 1000;
+/// A socket that is shut down is always ready, and must not keep a processor busy.
+const SHUT_PAUSE: Duration = Duration::from_millis(20);
+
+/// The port is closed when this is dropped.
+pub(super) struct Answers {
+    /// Its end ends the thread.
+    leash: Option<UnixStream>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Answers {
+    pub(super) fn start(listener: Socket) -> io::Result<Self> {
+        let (leash, other_end) = UnixStream::pair()?;
+        let thread = std::thread::Builder::new()
+            .name("probe".into())
+            .spawn(move || serve(&listener, &other_end))?;
+        Ok(Self {
+            leash: Some(leash),
+            thread: Some(thread),
+        })
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.thread.as_ref().is_some_and(|one| !one.is_finished())
+    }
+}
+
+impl Drop for Answers {
+    fn drop(&mut self) {
+        self.leash = None;
+        let _ended = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+fn serve(listener: &Socket, leash: &UnixStream) {
+    let mut waiting: VecDeque<(Socket, Instant)> = VecDeque::new();
+    loop {
+        let connections = waiting.iter().map(|(connection, _)| connection.as_fd());
+        let all = [leash.as_fd(), listener.as_fd()]
+            .into_iter()
+            .chain(connections);
+        let mut all: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
+        if poll(&mut all, LOOK_EVERY_MS).is_ok() && all[0].any() == Some(true) {
+            return;
+        }
+        match listener.accept() {
+            Ok((connection, _)) if connection.set_nonblocking(true).is_ok() => {
+                if waiting.len() == WAITING_MAX {
+                    waiting.pop_front();
+                }
+                waiting.push_back((connection, Instant::now()));
+            }
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
+                // A connection from before the freeze gets no answer either.
+                waiting.clear();
+                std::thread::sleep(SHUT_PAUSE);
+            }
+            Ok(_) | Err(_) => {}
+        }
+        waiting.retain(|(connection, since)| since.elapsed() < IDLE_MAX && !answer(connection));
+    }
+}
+
+/// Returns whether the connection is finished.
+fn answer(mut connection: &Socket) -> bool {
+    match connection.read(&mut [0; 8192]) {
+        Ok(0) => true,
+        Ok(_) => {
+            let _gone = connection.send_with_flags(ANSWER, libc::MSG_NOSIGNAL);
+            true
+        }
+        Err(error) => error.kind() != io::ErrorKind::WouldBlock,
+    }
+}

@@ -1,0 +1,171 @@
+//! A TCP port that answers only on the node that runs its group: `port=61000`. Load balancers find the service by it.
+//!
+//! The worker has the listening socket. The kernel would go on accepting connections on it while the worker is frozen, so the monitor
+//! borrows that socket and shuts it down: from then on every connection is reset. To restore it, the monitor listens on it again.
+
+mod answers;
+
+use super::note::{Note, Stage};
+use super::{Kind, Outcome, Place, Trouble};
+use answers::Answers;
+use rustix::io::Errno;
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+use socket2::{Domain, Socket, Type};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
+use std::num::NonZeroU16;
+use std::os::fd::AsRawFd;
+
+/// Where the notes of probes are. Each names the worker's process, its descriptor of the socket, and that socket's inode.
+const FOLDER: &str = "probes";
+
+const BACKLOG: i32 = 128;
+
+/// A resource for the port in the parameter `port`.
+///
+/// # Errors
+/// When that is no port, `address` is no address, or a parameter is unknown.
+pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+    let mut parameters = place.parameters.clone();
+    let port = parameters.remove("port").unwrap_or_default();
+    let port: NonZeroU16 = port.parse().map_err(|_| {
+        Trouble("a probe needs a port from 1 to 65535: type port=61000, for example".into())
+    })?;
+    let address = parameters.remove("address").map(|text| {
+        let wrong = |_| Trouble(format!("{text:?} is no IP address, such as 10.0.0.5"));
+        text.parse().map_err(wrong)
+    });
+    if let Some(unknown) = parameters.keys().next() {
+        let why = format!("a probe has no parameter {unknown:?}, only port and address");
+        return Err(Trouble(why));
+    }
+    Ok(Box::new(Probe {
+        port: port.get(),
+        address: address.transpose()?,
+        note: Note::of_many(FOLDER, &port.to_string(), &place),
+        answers: None,
+    }))
+}
+
+struct Probe {
+    port: u16,
+    address: Option<IpAddr>,
+    note: Note,
+    /// Only in the worker.
+    answers: Option<Answers>,
+}
+
+impl Probe {
+    fn bind(&self, address: IpAddr) -> io::Result<Socket> {
+        let address = SocketAddr::new(address, self.port);
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        if address.is_ipv6() {
+            socket.set_only_v6(false)?;
+        }
+        socket.set_reuse_address(true)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&address.into())?;
+        Ok(socket)
+    }
+
+    /// The socket is noted before it listens, so there is no moment at which it could not be silenced.
+    fn open(&self) -> io::Result<Socket> {
+        let socket = match self.address {
+            Some(address) => self.bind(address),
+            None => (self.bind(Ipv6Addr::UNSPECIFIED.into()))
+                .or_else(|_| self.bind(Ipv4Addr::UNSPECIFIED.into())),
+        }?;
+        let (process, inode) = (std::process::id(), rustix::fs::fstat(&socket)?.st_ino);
+        let noted = format!("{process} {} {inode}", socket.as_raw_fd());
+        self.note
+            .put(Stage::Acts, &noted)
+            .map_err(io::Error::other)?;
+        // A kernel or a security policy that forbids this shows now, and not when the lease ends.
+        self.borrow()?;
+        socket.listen(BACKLOG)?;
+        Ok(socket)
+    }
+
+    /// The worker's socket; none when the worker or the socket is gone.
+    fn borrow(&self) -> io::Result<Option<Socket>> {
+        let noted = self.note.detail();
+        let [process, descriptor, inode] = noted.split(' ').collect::<Vec<_>>()[..] else {
+            return Ok(None);
+        };
+        let process = process.parse().ok().and_then(Pid::from_raw);
+        let (Some(process), Ok(descriptor)) = (process, descriptor.parse()) else {
+            return Ok(None);
+        };
+        let borrowed = pidfd_open(process, PidfdFlags::empty())
+            .and_then(|process| pidfd_getfd(process, descriptor, PidfdGetfdFlags::empty()));
+        let borrowed = match borrowed {
+            Err(Errno::SRCH | Errno::BADF) => return Ok(None),
+            borrowed => borrowed?,
+        };
+        // Another process may have that number by now.
+        let found = rustix::fs::fstat(&borrowed)?.st_ino;
+        Ok((found.to_string() == inode).then(|| borrowed.into()))
+    }
+
+    fn trouble(&self, what: &str, error: &io::Error) -> Trouble {
+        let port = self.port;
+        let next = if error.kind() == io::ErrorKind::AddrInUse {
+            format!(". `ss -ltnp sport = :{port}` shows which program has it")
+        } else if error.kind() == io::ErrorKind::Unsupported {
+            ". A probe needs Linux 5.6 or later".to_owned()
+        } else {
+            String::new()
+        };
+        Trouble(format!("port {port} cannot be {what}: {error}{next}"))
+    }
+}
+
+impl Kind for Probe {
+    fn start(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+        if self.answers.is_none() {
+            let answers = self.open().and_then(Answers::start);
+            self.answers = Some(answers.map_err(|error| self.trouble("opened", &error))?);
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, _thorough: bool) -> Outcome {
+        if self.answers.as_ref().is_some_and(Answers::is_running) {
+            return Ok(());
+        }
+        Err(Trouble(format!("nothing answers on port {}", self.port)))
+    }
+
+    fn stop(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+        self.answers = None;
+        self.clear()
+    }
+
+    fn silence(&mut self) -> Outcome {
+        let socket = self.borrow();
+        let closed = socket.and_then(|one| one.map_or(Ok(()), |one| one.shutdown(Shutdown::Both)));
+        match closed {
+            Err(error) if error.kind() != io::ErrorKind::NotConnected => {
+                Err(self.trouble("closed", &error))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    fn restore(&mut self) -> Outcome {
+        let socket = self.borrow();
+        // A second shutdown leaves flags that every new connection would inherit. Only the shutdown of a listener clears them.
+        let open = |socket: Socket| {
+            socket.listen(BACKLOG)?;
+            socket.shutdown(Shutdown::Both)?;
+            socket.listen(BACKLOG)
+        };
+        let opened = socket.and_then(|one| one.map_or(Ok(()), open));
+        opened.map_err(|error| self.trouble("opened again", &error))
+    }
+
+    fn clear(&mut self) -> Outcome {
+        self.note.remove();
+        Ok(())
+    }
+}

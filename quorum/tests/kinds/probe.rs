@@ -1,0 +1,93 @@
+//! The port by which a load balancer finds a group.
+
+use crate::namespace::inside;
+use crate::{LONG, place, quietly, refusal, trouble};
+use quorum::kinds::{Kind, probe};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+
+const PORT: &str = "127.0.0.1:61000";
+
+fn probe() -> Box<dyn Kind> {
+    probe::new(place("probe", &[("port", "61000")])).unwrap()
+}
+
+fn on_loopback(test: &str, body: impl FnOnce()) {
+    inside(&format!("probe::{test}"), || {
+        let up = Command::new("ip")
+            .args(["link", "set", "lo", "up"])
+            .status();
+        assert!(up.unwrap().success());
+        body();
+    });
+}
+
+/// The first line of the answer to an HTTP check.
+fn ask() -> Result<String, ErrorKind> {
+    let ask = || -> io::Result<String> {
+        let mut stream = TcpStream::connect(PORT)?;
+        stream.set_read_timeout(Some(LONG))?;
+        stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        Ok(answer.lines().next().unwrap_or_default().to_owned())
+    };
+    ask().map_err(|error| error.kind())
+}
+
+#[test]
+fn it_answers_only_while_its_group_runs() {
+    on_loopback("it_answers_only_while_its_group_runs", || {
+        let (mut worker, mut monitor) = (probe(), probe());
+        monitor.silence().unwrap();
+        worker.start(&mut quietly).unwrap();
+        worker.check(true).unwrap();
+        assert_eq!(ask().as_deref(), Ok("HTTP/1.1 200 OK"));
+        monitor.silence().unwrap();
+        monitor.silence().unwrap();
+        assert_eq!(ask(), Err(ErrorKind::ConnectionRefused));
+        monitor.restore().unwrap();
+        assert_eq!(ask().as_deref(), Ok("HTTP/1.1 200 OK"));
+        worker.stop(&mut quietly).unwrap();
+        monitor.restore().unwrap();
+        assert_eq!(ask(), Err(ErrorKind::ConnectionRefused));
+    });
+}
+
+#[test]
+fn idle_connections_keep_no_check_out() {
+    on_loopback("idle_connections_keep_no_check_out", || {
+        let mut worker = probe();
+        worker.start(&mut quietly).unwrap();
+        let _idle: Vec<_> = (0..100)
+            .map(|_| TcpStream::connect(PORT).unwrap())
+            .collect();
+        assert_eq!(ask().as_deref(), Ok("HTTP/1.1 200 OK"));
+    });
+}
+
+#[test]
+fn a_port_of_another_program_is_refused_and_left_alone() {
+    on_loopback(
+        "a_port_of_another_program_is_refused_and_left_alone",
+        || {
+            let _other = TcpListener::bind(PORT).unwrap();
+            let mut worker = probe();
+            assert!(trouble(worker.start(&mut quietly)).contains("shows which program has it"));
+            probe().silence().unwrap();
+            probe().clear().unwrap();
+            TcpStream::connect(PORT).unwrap();
+        },
+    );
+}
+
+#[test]
+fn wrong_parameters_are_named() {
+    let why = |parameters: &[(&str, &str)]| refusal(probe::new(place("probe", parameters)));
+    for port in ["0", "65536", "http", ""] {
+        assert!(why(&[("port", port)]).contains("port=61000"), "{port}");
+    }
+    assert!(why(&[("port", "1"), ("address", "a")]).contains("no IP address"));
+    assert!(why(&[("port", "1"), ("path", "/")]).contains("no parameter \"path\""));
+}
