@@ -12,6 +12,7 @@ mod latency;
 mod moved;
 mod node;
 mod point;
+mod provider;
 mod second;
 mod survey;
 mod trial;
@@ -340,6 +341,8 @@ impl Check {
             )
             .because(latency.words()),
         );
+        let mut remarks = session.disk.remarks.clone();
+        remarks.extend(provider::note(&session.disk.identity));
         Ok(Self {
             about: session.about(),
             aptpl: Aptpl::declared(&can),
@@ -350,7 +353,7 @@ impl Check {
             cache: Cache::read(session),
             carried,
             latency,
-            remarks: session.disk.remarks.clone(),
+            remarks,
             met,
             can,
             was_tried: false,
