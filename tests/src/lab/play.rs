@@ -40,6 +40,8 @@ pub(crate) enum Outcome {
     },
     /// The medium is not as it should be.
     Media(String),
+    /// A process has printed only this so far.
+    Printed(String),
 }
 
 /// A case being played.
@@ -155,6 +157,15 @@ impl<'a> Player<'a> {
                 bound,
             } => self.event(name, fields, *bound)?,
             Act::Never { name, fields } => self.never(name, fields)?,
+            Act::Prints { name, word } => {
+                let printed = self.printed_by(name)?;
+                let begins = |line: &str| line.split(' ').next() == Some(word);
+                if printed.lines().any(begins) {
+                    Outcome::Nothing
+                } else {
+                    Outcome::Printed(printed)
+                }
+            }
             Act::Observe { node } => Outcome::Observed(observe(&mut self.guest, self.group, node)?),
             &Act::Write {
                 ref node,
@@ -375,6 +386,7 @@ fn judge(step: &Step, outcome: &Outcome) -> Result<()> {
             Ok(())
         }
         Outcome::Media(found) => bail!("the medium has {found}"),
+        Outcome::Printed(printed) => bail!("no such line; it printed:\n{printed}"),
     }
 }
 

@@ -23,6 +23,7 @@
 //! start owner on a: qctl arbitrate {sd} --json       goes on while the story does
 //! event owner 20s event=owner                        a line of JSON with these fields; each line is seen once
 //! never owner event=lost                             no such line so far
+//! until 60s prints owner A                           a line that begins with this word
 //! signal owner KILL
 //! wait owner 10s                                     its end
 //!   exit 137
@@ -133,6 +134,10 @@ pub(crate) enum Act {
     Never {
         name: String,
         fields: Vec<(String, String)>,
+    },
+    Prints {
+        name: String,
+        word: String,
     },
     Observe {
         node: String,

@@ -163,6 +163,10 @@ fn act(text: &str) -> Result<Act> {
                 name: name.to_owned(),
                 fields: fields(rest)?,
             },
+            ["prints", name, word] => Act::Prints {
+                name: name.to_owned(),
+                word: word.to_owned(),
+            },
             ["observe", node] => Act::Observe {
                 node: node.to_owned(),
             },
