@@ -8,6 +8,7 @@ pub(crate) const USAGE: &str = "\
 cargo lab [OPTIONS] [FILTER]...   play the cases whose group/name has one of the filters (default: the core set)
 
   --list        print the cases, one a line, and end
+  --quick       only the cases that tests/lab/quick names: those of `.ci/run`
   --all         also the long cases, and repetitions
   --group G     only this group
   --jobs N      guests at a time (default: thrice the processors, at most 6); two of three only wait most of the time
@@ -19,6 +20,7 @@ cargo lab [OPTIONS] [FILTER]...   play the cases whose group/name has one of the
 pub(crate) struct Options {
     pub(crate) help: bool,
     pub(crate) list: bool,
+    pub(crate) quick: bool,
     pub(crate) all: bool,
     pub(crate) group: Option<String>,
     pub(crate) jobs: Option<usize>,
@@ -38,6 +40,7 @@ impl Options {
             match argument.as_str() {
                 "--help" | "-h" => options.help = true,
                 "--list" => options.list = true,
+                "--quick" => options.quick = true,
                 "--all" => options.all = true,
                 "--group" => options.group = Some(value()?),
                 "--jobs" => options.jobs = Some(value()?.parse().context("--jobs wants a number")?),

@@ -45,6 +45,11 @@ impl Paths {
         self.workspace.join("tests/lab/cases")
     }
 
+    /// The names of the cases that `--quick` plays.
+    pub(crate) fn quick(&self) -> PathBuf {
+        self.workspace.join("tests/lab/quick")
+    }
+
     /// Scripts that cases run in a guest.
     pub(crate) fn scripts(&self) -> PathBuf {
         self.workspace.join("tests/lab/guest")

@@ -38,6 +38,8 @@ const AGAIN_TIMES: usize = 2;
 pub(crate) struct Suite {
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) cases: Vec<Case>,
+    /// The full names of the cases that `--quick` plays.
+    quick: BTreeSet<String>,
 }
 
 /// What came of it.
@@ -120,7 +122,20 @@ impl Suite {
             }
         }
         cases.sort_by_key(Case::full_name);
-        Ok(Self { groups, cases })
+        let list = std::fs::read_to_string(paths.quick())?;
+        let names = list
+            .lines()
+            .filter(|line| line.contains('/') && !line.starts_with('#'));
+        let quick: BTreeSet<String> = names.map(str::to_owned).collect();
+        for name in &quick {
+            let exists = cases.iter().any(|case| case.full_name() == *name);
+            ensure!(exists, "tests/lab/quick names no case: {name}");
+        }
+        Ok(Self {
+            groups,
+            cases,
+            quick,
+        })
     }
 
     /// The cases that these options play.
@@ -131,6 +146,7 @@ impl Suite {
                 let name = case.full_name();
                 let is_long = case.only_all || self.groups[&case.group].only_all;
                 options.selects(&case.group, &name)
+                    && (!options.quick || self.quick.contains(&name))
                     && (!is_long || options.all || options.names(&case.group, &name))
             })
             .collect()
