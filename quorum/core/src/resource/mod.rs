@@ -393,6 +393,8 @@ impl Runner {
             return;
         }
         let may_act = now < self.acts_until;
+        // The lease has ended unnoticed, so its return has to be a reason to decide again.
+        self.decided = self.decided.filter(|decided| *decided == may_act);
         for group in groups {
             if let Some(run) = self.runs.get_mut(group) {
                 run.end_pauses(now);

@@ -191,6 +191,11 @@ impl Stage {
                 self.runner.tick(self.now);
                 return Ok(());
             }
+            // Time passes, and no deadline of the runner comes.
+            "unnoticed" => {
+                self.now = at(first(command)?.parse()?);
+                return Ok(());
+            }
             "online" => News::Online(self.unit(command)?),
             "offline" => News::Offline(self.unit(command)?),
             "cleared" => News::Cleared(self.unit(command)?),
