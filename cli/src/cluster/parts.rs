@@ -17,7 +17,7 @@ pub(super) struct Parts {
     /// Create this file system if the disk is empty
     #[arg(long, value_name = "TYPE", requires = "disks")]
     format: Option<String>,
-    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off
+    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off, as the image file of a virtual machine requires
     #[arg(long, value_name = "DISK")]
     fence: Option<String>,
     /// An IP address for its clients
