@@ -48,7 +48,6 @@ mod dry_run;
 pub(crate) mod events;
 mod figures;
 pub(crate) mod group;
-mod guest;
 mod hold;
 mod host;
 mod join;

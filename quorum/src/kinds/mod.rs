@@ -22,7 +22,6 @@
 pub mod filesystem;
 mod table;
 pub mod unit;
-pub mod vm;
 pub mod worker;
 
 pub use table::{About, COMMAND, Detail, about, argv, check, kinds, notifies, open};

@@ -69,8 +69,6 @@ pub(super) enum Step {
     },
     /// Whoever asked this has waited long enough.
     AskAgain(u64),
-    /// libvirt on this host takes the next step of a migration.
-    Libvirt(u8),
 }
 
 impl Step {
@@ -94,7 +92,6 @@ impl Step {
             | Self::Obeyed(..)
             | Self::Effect(_)
             | Self::Seat { .. }
-            | Self::Libvirt(_)
             | Self::AskAgain(_) => None,
         }
     }

@@ -162,10 +162,6 @@ impl Prospect {
         &self.group
     }
 
-    pub(super) fn is_guest(&self) -> bool {
-        self.kind == quorum_core::migration::GUEST
-    }
-
     pub(super) fn is_command(&self) -> bool {
         self.kind == COMMAND
     }
@@ -211,8 +207,7 @@ impl Prospect {
     }
 
     fn missing(&self, place: Place) -> Option<String> {
-        // A guest names what its group brings.
-        if self.is_brought && !self.is_guest() {
+        if self.is_brought {
             return None;
         }
         if self.kind != COMMAND {

@@ -222,11 +222,7 @@ impl Service {
             })
         });
         let groups = fates.collect();
-        Plan {
-            what,
-            groups,
-            absorbed: None,
-        }
+        Plan { what, groups }
     }
 
     pub(super) fn hosted_disks(&self) -> HostedDisks {
