@@ -40,6 +40,11 @@ fn an_invitation_admits_only_its_own_kind_of_machine() {
         (world.run("c", &["witness", "status"]).code == 0).then_some(())
     });
     world.run("b", &["cluster", "check"]);
+    let events = world.text("b", "events");
+    let named = events
+        .lines()
+        .find(|line| line.contains("the quorum disks are"));
+    assert!(named.is_some_and(|line| !line.contains('@')), "{events}");
 }
 
 #[test]

@@ -83,6 +83,16 @@ impl DiskPlace {
         self.wwid != self.name
     }
 
+    /// Its name in a sentence. That of a node's or a witness's disk is cut before its addresses and its key.
+    #[must_use]
+    pub fn short_name(&self) -> &str {
+        let is_hosted = |(machine, _): &(&str, &str)| {
+            machine.starts_with("node:") || machine.starts_with("witness:")
+        };
+        let hosted = self.name.split_once('@').filter(is_hosted);
+        hosted.map_or(&self.name, |(machine, _)| machine)
+    }
+
     /// What a new log says of the disk that it is on.
     #[must_use]
     pub fn effects(&self) -> Vec<Effect> {

@@ -81,7 +81,7 @@ impl Service {
             }
             Report::OfTheSet(place, trouble) => {
                 reports.unseen = None;
-                let name = place.name;
+                let name = place.short_name();
                 telling::quorum_disk(match trouble {
                     Some(why) => format!("this machine cannot use the quorum disk {name}: {why}"),
                     None => format!("this machine can use the quorum disk {name} again"),

@@ -43,7 +43,7 @@ pub(in crate::service::node) fn document(set: &DiskSet) -> documents::DiskSet {
 pub(in crate::service::node) fn problems(set: &DiskSet) -> Vec<String> {
     let silent = set.all().into_iter().filter(|one| !set.responds(&one.wwid));
     let problem = |place: &DiskPlace| {
-        let name = &place.name;
+        let name = place.short_name();
         match (set.counts(&place.wwid), set.may_fail()) {
             (false, _) => format!("the quorum disk {name}, which has no vote, does not respond"),
             (true, 0) => format!("the quorum disk {name} does not respond, and no other may fail"),

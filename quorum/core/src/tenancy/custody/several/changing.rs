@@ -94,7 +94,7 @@ impl Several {
         let mut set = self.known.set.clone();
         set.present = std::mem::take(&mut set.next);
         let reason = match set.present.as_slice() {
-            [only] => format!("the quorum disk is {}", only.name),
+            [only] => format!("the quorum disk is {}", only.short_name()),
             all => format!("the quorum disks are {}", names(all)),
         };
         Some((set, reason))
@@ -125,7 +125,7 @@ impl Several {
             } else {
                 "does not respond"
             };
-            (did != does).then(|| format!("the quorum disk {} {what}", place.name))
+            (did != does).then(|| format!("the quorum disk {} {what}", place.short_name()))
         });
         let mut news: Vec<String> = news.collect();
         if news.is_empty() {
@@ -152,13 +152,14 @@ impl Several {
         std::mem::swap(&mut set.wanted[lost], &mut set.spares[spare]);
         let reason = format!(
             "the spare {} takes the place of {}, which has not responded for a minute",
-            set.wanted[lost].name, set.spares[spare].name
+            set.wanted[lost].short_name(),
+            set.spares[spare].short_name()
         );
         Some((set, reason))
     }
 }
 
 fn names(disks: &[DiskPlace]) -> String {
-    let names: Vec<&str> = disks.iter().map(|disk| disk.name.as_str()).collect();
+    let names: Vec<&str> = disks.iter().map(DiskPlace::short_name).collect();
     names.join(", ")
 }
