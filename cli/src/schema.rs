@@ -187,3 +187,43 @@ fn take_home(schema: &mut Value, wanted: &mut BTreeSet<String>) {
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{SCHEMAS, parsed};
+    use serde_json::Value;
+    use std::collections::BTreeSet;
+
+    /// The service's answers that `--json` prints as they are, and where each is published.
+    const ANSWERS: [(&str, &str, &str); 11] = [
+        ("Status", "cluster-status", ""),
+        ("Check", "cluster-check", ""),
+        ("Event", "cluster-event", ""),
+        ("Seen", "cluster-watch", ""),
+        ("Changed", "cluster-change", ""),
+        ("Destruction", "cluster-destroy", ""),
+        ("Access", "cluster-access", ""),
+        ("Node", "common", "/$defs/cluster-node"),
+        ("Group", "common", "/$defs/cluster-group"),
+        ("Resource", "common", "/$defs/cluster-resource"),
+        ("Problem", "common", "/$defs/error"),
+    ];
+
+    fn fields(schema: &Value) -> BTreeSet<&String> {
+        schema["properties"].as_object().unwrap().keys().collect()
+    }
+
+    /// The files are a released contract, and stricter than the types. A field that is seldom set would be missed by other tests.
+    #[test]
+    fn every_field_of_an_answer_is_in_its_published_schema() {
+        let generated = quorum::service::requests::openapi::description();
+        for (answer, name, pointer) in ANSWERS {
+            let (_, text) = SCHEMAS.iter().find(|(known, _)| *known == name).unwrap();
+            let file = parsed(text);
+            let published = fields(file.pointer(pointer).unwrap());
+            let typed = fields(&generated["components"]["schemas"][answer]);
+            let missing: Vec<_> = typed.difference(&published).collect();
+            assert!(missing.is_empty(), "{name}{pointer} lacks {missing:?}");
+        }
+    }
+}
