@@ -28,6 +28,7 @@ become_the_host() { # folder
   ln --symbolic /proc/self/fd "$root/dev/fd"
   mkdir "$root/dev/shm" "$root/dev/pts"
   mount -t devpts -o newinstance,ptmxmode=666 devpts "$root/dev/pts"
+  ln --symbolic pts/ptmx "$root/dev/ptmx"
 
   mkdir --parents "$root/$1"
   mount --bind "$1" "$root/$1"
