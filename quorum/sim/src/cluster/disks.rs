@@ -6,6 +6,7 @@ use super::log::Port;
 use super::transitions::Standing;
 use crate::arbitration::disk::Disk;
 use quorum_core::database::Database;
+use quorum_core::ids::Position;
 use quorum_core::views::DiskPlace;
 use std::collections::BTreeSet;
 
@@ -18,6 +19,8 @@ pub(super) struct QuorumDisk {
     pub(super) is_former: bool,
     /// It alone answers none of these hosts.
     pub(super) silent: BTreeSet<u8>,
+    /// The last record that a new holder has found in the epoch that was then claimed here. A later claim does not undo that.
+    pub(super) had_unclaimed: Position,
 }
 
 impl QuorumDisk {
@@ -32,6 +35,7 @@ impl QuorumDisk {
             log,
             is_former: false,
             silent: BTreeSet::new(),
+            had_unclaimed: Position::START,
         }
     }
 }

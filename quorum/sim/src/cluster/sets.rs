@@ -13,11 +13,13 @@
 
 use super::World;
 use super::disks::QuorumDisk;
+use super::host::Host;
 use super::log::Port;
 use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::ids::Position;
 use quorum_core::membership::Role;
+use quorum_core::update::Copy;
 use quorum_core::views::{DiskPlace, DiskSet};
 
 /// A world has at most this many disks: `wwid-1` and so on.
@@ -98,7 +100,16 @@ impl World {
     }
 
     /// May one more disk be wiped without that a majority is lost for good?
-    fn survives_a_wipe(&self) -> bool {
+    fn survives_a_wipe(&self, wiped: usize) -> bool {
+        // A real node has a copy of the first owner's epoch from its admission on. Here all begin with that of the creation, and
+        // would take an empty log for the log of a cluster that has not begun.
+        let is_founder = |host: &Host| {
+            let is_founding = |file: &Copy| file.database().epochs().len() == 1;
+            host.set.is_none() && host.files.iter().any(is_founding)
+        };
+        if wiped == 0 && self.hosts.values().any(is_founder) {
+            return false;
+        }
         let has_log = |disk: usize| {
             let log = self.disks[disk].log.read();
             log.is_some_and(|log| log.position() > Position::START)
@@ -136,7 +147,7 @@ impl World {
             35..=37 => self.befalls("fault: power loss of the disk", |world| {
                 world.disks[disk].unit.lose_power();
             }),
-            38 | 39 if self.survives_a_wipe() => {
+            38 | 39 if self.survives_a_wipe(disk) => {
                 self.befalls("fault: wiped disk", |world| world.wipe(disk));
             }
             _ => {}

@@ -190,10 +190,13 @@ impl World {
             Ok(claimed) => claimed,
             Err(why) => return LogNews::Ended(why),
         };
-        if let LogNews::Opened { state, .. } = &opened
-            && !open.is_of_a_set
-        {
-            self.has_read(disk, &state.database, &transactions);
+        if let LogNews::Opened { state, .. } = &opened {
+            let last = state.database.position();
+            if !open.is_of_a_set {
+                self.has_read(disk, &state.database, &transactions);
+            } else if state.claimed <= last.epoch {
+                self.disks[disk].had_unclaimed = last;
+            }
         }
         if let Some(one) = self.slot(number, slot) {
             one.writer.open = Some(open);

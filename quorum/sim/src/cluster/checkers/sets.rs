@@ -40,15 +40,16 @@ pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Optio
     // Its owner may have died before it heard that a majority has it.
     let is_on_a_majority = |set: &DiskSet| {
         set.decides(|wwid| {
-            let log = world
-                .disk_named(wwid)
-                .and_then(|disk| world.disks[disk].log.look());
-            log.is_some_and(|log| {
+            let Some(disk) = world.disk_named(wwid).map(|disk| &world.disks[disk]) else {
+                return false;
+            };
+            let covers = |has: Position| has >= position && has.epoch == position.epoch;
+            let has_it = disk.log.look().is_some_and(|log| {
                 let has = log.database.position();
                 // A disk that was wiped may have had it, and has no vote against it.
-                has == Position::START
-                    || has >= position && has.epoch == position.epoch && log.claimed <= has.epoch
-            })
+                has == Position::START || covers(has) && log.claimed <= has.epoch
+            });
+            has_it || covers(disk.had_unclaimed)
         })
     };
     let set = world.hosts[&number]
