@@ -99,6 +99,9 @@ impl World {
         log.admit(false);
         if matches!(news.first(), Some(LogNews::Durable(_))) && !self.disks[disk].is_former {
             self.count("record landed unknown to its owner");
+            // It is void once a later owner has claimed this log, although a disk that was given back takes the write.
+            let present = self.truth.database.position().epoch;
+            let moves = moves.filter(|one| one.position.epoch >= present);
             // Whoever reads it goes there at once, and nobody claims this log again.
             if let Some(Err(why)) = moves.map(|one| self.truth.follow(&one)) {
                 self.checkers.blame(self.now, why);
