@@ -482,6 +482,7 @@ fn check_nodes(case: &Case, group: &Group) -> Result<()> {
             | Act::Wait { .. }
             | Act::Event { .. }
             | Act::Never { .. }
+            | Act::Prints { .. }
             | Act::Sleep(_)
             | Act::Gone(_)
             | Act::PowerCut
