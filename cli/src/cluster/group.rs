@@ -24,6 +24,8 @@ Examples:
   qctl group create web --address 10.0.0.50/24 --disk quorum:/srv/web \\
       --format ext4 --service nginx
   qctl group create db --prefer a,b --failback 22:00-05:00 -- /usr/local/bin/db
+  qctl group create mail --vm mail.xml --prefer a,b
+      a virtual machine, which moves while it runs
   qctl group move web b
       moves it once; no placement rule remains
   qctl group stop web
@@ -51,6 +53,8 @@ enum Verb {
     Move(Move),
     /// Change a group's settings
     Set(Set),
+    /// Replace the definition of a group's virtual machine, which restarts it
+    Define(super::guest::Define),
     /// Stop managing a group: it is not checked, restarted or moved
     Hold(Named),
     /// Manage a held group again
@@ -80,6 +84,15 @@ struct Create {
     /// Groups that it avoids sharing a node with
     #[arg(long, value_name = "GROUPS")]
     apart_from: Option<String>,
+    /// A group that it stays with, and follows
+    #[arg(long, value_name = "GROUP")]
+    with: Option<String>,
+    /// The memory that it takes on a node, such as 4GiB (default: that of its virtual machine)
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<String>,
+    /// The processors that it takes on a node
+    #[arg(long, value_name = "N")]
+    processors: Option<String>,
     #[command(flatten)]
     parts: Parts,
     #[command(flatten)]
@@ -153,6 +166,7 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Create(args) => args.run(context),
+            Verb::Define(args) => args.run(context),
             Verb::List(host) => {
                 let groups = host.status()?.groups;
                 context.output.report(&status::Groups::new(groups))?;
@@ -175,6 +189,7 @@ impl Args {
                 change,
             }) => {
                 let mut settings: Settings = settings.into_iter().collect();
+                super::guest::plain_memory(&mut settings)?;
                 if !super::times::split_failback(&mut settings) {
                     forget_days(&change.host, &group, &mut settings)?;
                 }
@@ -202,6 +217,9 @@ impl Create {
             ("failback", &self.failback),
             ("after", &self.after),
             ("apart", &self.apart_from),
+            ("with", &self.with),
+            ("memory", &self.memory),
+            ("processors", &self.processors),
         ];
         for (name, value) in named {
             if let Some(value) = value {
@@ -209,11 +227,15 @@ impl Create {
             }
         }
         super::times::split_failback(&mut settings);
+        super::guest::plain_memory(&mut settings)?;
         let new = CreateGroup {
             resources: self.parts.resources()?,
             group: self.group,
             settings,
         };
+        if let Some(source) = self.parts.vm.first().filter(|_| !self.change.is_dry_run()) {
+            super::guest::take_from_libvirt(source)?;
+        }
         self.change.make(context, &new)
     }
 }

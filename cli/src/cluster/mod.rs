@@ -48,6 +48,7 @@ mod dry_run;
 pub(crate) mod events;
 mod figures;
 pub(crate) mod group;
+mod guest;
 mod hold;
 mod host;
 mod join;

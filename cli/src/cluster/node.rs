@@ -6,7 +6,9 @@ use super::listen::address;
 use super::{shutdown, status};
 use crate::Context;
 use crate::exit::{Exit, Failure};
-use quorum::service::requests::{ClearNode, EvictNode, LeaveNode, PauseNode, ResumeNode, SetNode};
+use quorum::service::requests::{
+    ClearNode, EvictNode, LeaveNode, PauseNode, ResumeNode, SetConfig, SetNode,
+};
 
 /// `qctl node`.
 #[derive(clap::Args, Debug)]
@@ -29,7 +31,7 @@ enum Verb {
     List(Host),
     /// Show one node
     Show(One),
-    /// Rename a node, or change its addresses
+    /// Rename a node, or change its addresses or its room for groups
     Set(Set),
     /// Drain a node: move its groups away and give it no new ones
     Pause(Pause),
@@ -63,7 +65,7 @@ struct Named {
 struct Set {
     /// The node
     node: String,
-    /// name=NEW, and address=ADDRESS: with commas for several networks
+    /// name=NEW, and address=ADDRESS: with commas for several networks; or memory=SIZE and processors=N
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = super::config::pair)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
@@ -133,6 +135,14 @@ impl Args {
                 context.output.report(&status::Nodes(vec![found]))?;
                 Ok(Exit::Done)
             }
+            Verb::Set(args)
+                if args
+                    .settings
+                    .iter()
+                    .all(|(name, _)| ROOM.contains(&name.as_str())) =>
+            {
+                set_room(context, args)
+            }
             Verb::Set(args) => {
                 let settings = node_settings(args.node, &args.settings)?;
                 args.change.make(context, &settings)
@@ -160,6 +170,38 @@ impl Args {
     }
 }
 
+/// The settings that say what groups may take on a node.
+const ROOM: [&str; 2] = ["memory", "processors"];
+
+fn set_room(context: &mut Context, args: Set) -> Result<Exit, Failure> {
+    let node = super::config::segment(&args.node)?;
+    if !args
+        .change
+        .host
+        .status()?
+        .nodes
+        .iter()
+        .any(|one| one.name == node)
+    {
+        return Err(Failure::new(
+            Exit::NoSuch,
+            format!("there is no node {node}"),
+            "qctl node list",
+        ));
+    }
+    let mut settings = args.settings.into_iter().collect();
+    super::guest::plain_memory(&mut settings)?;
+    let keyed = settings
+        .into_iter()
+        .map(|(name, value)| (format!("nodes/{node}/{name}"), value));
+    args.change.make(
+        context,
+        &SetConfig {
+            entries: keyed.collect(),
+        },
+    )
+}
+
 /// What somebody has typed behind `node set`.
 fn node_settings(node: String, typed: &[(String, String)]) -> Result<SetNode, Failure> {
     let mut settings = SetNode {
@@ -174,7 +216,9 @@ fn node_settings(node: String, typed: &[(String, String)]) -> Result<SetNode, Fa
                 settings.addresses = addresses.collect::<Result<_, _>>()?;
             }
             _ => {
-                let message = format!("a node has no setting {name:?}; it has name and address");
+                let message = format!(
+                    "a node has no setting {name:?}; it has name and address, or in a command of their own memory and processors"
+                );
                 return Err(Failure::usage(message, "qctl node set --help"));
             }
         }

@@ -4,6 +4,7 @@ use super::config::pair;
 use super::resource::check;
 use crate::exit::Failure;
 use quorum::service::requests::{NewResource, Settings};
+use quorum_core::migration::GUEST;
 use std::path::{Path, PathBuf};
 
 /// The options of `qctl group create` that make resources.
@@ -16,8 +17,8 @@ pub(super) struct Parts {
     /// Create this file system if the disk is empty
     #[arg(long, value_name = "TYPE", requires = "disks")]
     format: Option<String>,
-    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off
-    #[arg(long, value_name = "DISK", requires = "disks")]
+    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off, as the image file of a virtual machine requires
+    #[arg(long, value_name = "DISK")]
     fence: Option<String>,
     /// An IP address for its clients
     #[arg(long = "address", value_name = "IP/PREFIX")]
@@ -28,6 +29,9 @@ pub(super) struct Parts {
     /// An OCF agent such as heartbeat:apache, and its parameters
     #[arg(long = "ocf", value_names = ["PROVIDER:TYPE", "KEY=VALUE"], num_args = 1..)]
     agent: Vec<String>,
+    /// A virtual machine: a libvirt definition or the name of a guest of this host, and parameters
+    #[arg(long, value_names = ["FILE", "KEY=VALUE"], num_args = 1..)]
+    pub(super) vm: Vec<String>,
     /// A command that stays in the foreground
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
@@ -84,12 +88,16 @@ impl Parts {
     pub(super) fn resources(&self) -> Result<Vec<NewResource>, Failure> {
         let parts = self.parts()?;
         if parts.is_empty() {
-            let next = "qctl group create web -- /usr/local/bin/web   (or --service, --ocf, --address, --disk)";
+            let next = "qctl group create web -- /usr/local/bin/web   (or --service, --ocf, --vm, --address, --disk)";
             return Err(Failure::usage("a group needs something to run", next));
         }
         let mut resources = Vec::new();
         for part in parts {
-            check(&part.name, &part.kind, &part.parameters)?;
+            let mut parameters = part.parameters.clone();
+            if part.kind == GUEST {
+                parameters = super::resource::parted(parameters).1;
+            }
+            check(&part.name, &part.kind, &parameters)?;
             let mut settings: Settings = part.parameters.into_iter().collect();
             if !part.needs.is_empty() {
                 settings.insert("needs".into(), part.needs.join(","));
@@ -120,7 +128,39 @@ impl Parts {
             part
         });
         disks.extend(services);
+        disks.extend(self.guest()?);
         Ok(disks)
+    }
+
+    /// A guest needs only the file systems that its files are on: what it needs keeps it from moving live.
+    fn guest(&self) -> Result<Option<Part>, Failure> {
+        let Some((source, words)) = self.vm.split_first() else {
+            if self.fence.is_some() && self.disks.is_empty() {
+                return Err(Failure::usage(
+                    "--fence needs --disk or --vm",
+                    "qctl group create --help",
+                ));
+            }
+            return Ok(None);
+        };
+        let (definition, typed) = super::guest::typed(source, words)?;
+        let mut part = Part::new(GUEST.to_owned(), GUEST, &[]);
+        let disks = self.disks.iter().enumerate();
+        let disks = disks.filter(|(_, disk)| definition.uses(&disk.at));
+        let named = disks.map(|(index, disk)| (numbered("disk", index), disk.at.to_string_lossy()));
+        let (needs, within): (Vec<_>, Vec<_>) = named.unzip();
+        if !needs.is_empty() {
+            part.parameters.push(("within".into(), within.join(",")));
+        }
+        let fence = self
+            .fence
+            .iter()
+            .filter(|fence| self.disks.is_empty() || *fence == "none");
+        part.parameters
+            .extend(fence.map(|fence| ("fence".into(), fence.clone())));
+        part.parameters.extend(typed);
+        part.needs = needs;
+        Ok(Some(part))
     }
 
     /// A mount below another one needs that.

@@ -104,6 +104,10 @@ impl Report for Forecast {
                 (None, None) => writeln!(page, "  {}  {from} -> nowhere", fate.group)?,
             }
         }
-        Ok(())
+        match self.0.absorbed {
+            Some(true) => writeln!(page, "the other nodes can absorb this loss"),
+            Some(false) => writeln!(page, "the other nodes {BAD}cannot absorb{BAD:#} this loss"),
+            None => Ok(()),
+        }
     }
 }

@@ -263,7 +263,7 @@ pub(super) fn check(
 type Pairs = Vec<(String, String)>;
 
 /// Settings that every resource has, and what is a parameter of its type.
-fn parted(settings: Pairs) -> (Pairs, Pairs) {
+pub(super) fn parted(settings: Pairs) -> (Pairs, Pairs) {
     let fields = fields_of("resources");
     let is_setting = |(name, _): &(String, String)| {
         let mut fields = fields.iter();

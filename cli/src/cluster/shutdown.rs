@@ -10,6 +10,7 @@ use crate::exit::{Exit, Failure};
 use quorum::monitor::{Client, ClientError, State, end_everything, siblings};
 use quorum::service::node::{Group, Status};
 use quorum::service::requests::{LeaveNode, MoveGroup};
+use quorum_core::migration::group_of_side;
 use sd_notify::NotifyState;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -126,7 +127,7 @@ fn groups_here(status: &Status) -> (Vec<&Group>, Vec<&Group>) {
     here.partition(|group| group.held)
 }
 
-/// Does anything of a group stop on this machine at this moment?
+/// Does anything of a group stop on this machine at this moment, or does a guest migrate?
 fn is_stopping(monitors: &Path) -> bool {
     let stops = |state: State| {
         matches!(
@@ -136,11 +137,23 @@ fn is_stopping(monitors: &Path) -> bool {
     };
     let list = |socket: &Path| -> Result<bool, ClientError> {
         let groups = Client::connect(socket, |_| ())?.list()?;
-        Ok(groups.iter().any(|group| stops(group.state)))
+        Ok(groups
+            .iter()
+            .any(|group| stops(group.state) || migrates(group)))
     };
     siblings(monitors)
         .iter()
         .any(|socket| list(socket).unwrap_or(false))
+}
+
+/// A monitor names each resource by its assignment, its group and itself.
+fn migrates(resource: &quorum::monitor::Status) -> bool {
+    let group = resource
+        .assignment
+        .as_deref()
+        .and_then(|text| text.split(' ').nth(1));
+    let is_alive = matches!(resource.state, State::Starting | State::Running);
+    is_alive && group.and_then(group_of_side).is_some()
 }
 
 /// systemd ends a unit that takes too long to stop, unless that says how long it will take.

@@ -105,6 +105,7 @@ impl Report for Page {
         Nodes(status.nodes.clone()).text(page)?;
         writeln!(page)?;
         Groups::new(status.groups.clone()).text(page)?;
+        super::guest::reserve(status, page)?;
         let disk = &status.disk;
         match &status.disks {
             Some(set) => write!(page, "\nDISKS     {}   ", super::disk_set::summary(set)),
@@ -168,6 +169,7 @@ impl Report for Nodes {
                 1 => write!(page, "  1 group")?,
                 groups => write!(page, "  {groups} groups")?,
             }
+            super::guest::room(node, page)?;
             if node.avoided {
                 let name = &node.name;
                 write!(

@@ -33,7 +33,8 @@ Examples:
   qctl sim cluster --seed 7 --runs 1
       one cluster again; when a property does not hold, its timeline
   qctl sim cluster --one-fault
-      two nodes and one group: every single fault at every moment
+      two nodes and one group, then three and a guest that migrates: every
+      single fault at every moment
   qctl sim cluster --long
       a million simulated seconds, a hundred thousand owners and as many
       failovers; fails too where a transition was taken less than 100 times
@@ -88,7 +89,8 @@ impl Args {
         let fresh = || RandomState::new().hash_one("a fresh seed") >> 32;
         let one_fault = self.one_fault;
         let (seed, runs) = if one_fault {
-            let (first, lives) = (self.seed.unwrap_or(0), cluster::lives());
+            let first = self.seed.unwrap_or(0);
+            let lives = cluster::lives() + cluster::lives_with_guests();
             let left = lives.saturating_sub(first);
             (first, self.runs.map_or(left, |runs| runs.min(left)))
         } else {

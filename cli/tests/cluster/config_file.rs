@@ -398,6 +398,31 @@ const MEANINGS: &[(&str, &str, &str)] = &[
     ),
     ("groups/after", "groups that start before it", "none"),
     ("groups/apart", "groups whose nodes it avoids", "none"),
+    (
+        "groups/with",
+        "the group that it stays with, and follows",
+        "none",
+    ),
+    (
+        "groups/memory",
+        "the MiB that it takes on a node",
+        "those of its guest",
+    ),
+    (
+        "groups/processors",
+        "the processors that it takes on a node",
+        "not counted",
+    ),
+    (
+        "nodes/memory",
+        "the MiB that groups may take",
+        "its memory, less a reserve",
+    ),
+    (
+        "nodes/processors",
+        "the processors that groups may take",
+        "all",
+    ),
     ("groups/moves_max", "automatic moves in six hours", "10"),
     (
         "resources/kind",

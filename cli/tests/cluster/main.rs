@@ -21,6 +21,7 @@ mod disk_sets;
 mod failing;
 #[path = "../common/folder.rs"]
 mod folder;
+mod guests;
 mod http;
 mod importing;
 mod kinds;

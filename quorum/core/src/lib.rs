@@ -21,6 +21,7 @@ pub mod ids;
 mod instant;
 mod machine;
 pub mod membership;
+pub mod migration;
 pub mod node;
 pub mod placement;
 pub mod resource;

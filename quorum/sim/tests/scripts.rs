@@ -1,5 +1,6 @@
 //! Worlds that are told step by step: each script is one behaviour, by its name.
 
+mod migrations;
 mod whole;
 mod worlds;
 
@@ -9,7 +10,12 @@ use std::path::Path;
 fn run(path: &Path) {
     let written = std::fs::read_to_string(path).expect("the script is there");
     let is_cluster = path.components().any(|part| part.as_os_str() == "cluster");
-    let comes_out = if is_cluster {
+    let has_guest = path.components().any(|part| part.as_os_str() == "guests");
+    let comes_out = if has_guest {
+        let played =
+            goldenscript::generate(&mut quorum_sim::cluster::GuestScript::default(), &written);
+        played.map_err(|why| why.to_string())
+    } else if is_cluster {
         whole::of_cluster(quorum_core::node::Guards::default(), &written)
     } else {
         worlds::outcome(Guards::ALL_ON, &written)

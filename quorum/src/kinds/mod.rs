@@ -22,6 +22,7 @@
 pub mod filesystem;
 mod table;
 pub mod unit;
+pub mod vm;
 pub mod worker;
 
 pub use table::{About, COMMAND, Detail, about, argv, check, kinds, notifies, open};

@@ -142,6 +142,41 @@ const KINDS: &[About] = &[
         )],
         new: Some(unit::new),
     },
+    About {
+        name: "vm",
+        what: "a virtual machine of libvirt and QEMU, which moves while it runs",
+        parameters: &[
+            needed(
+                "definition",
+                "its XML, continued in definition2 and so on; `group create --vm` sets it",
+            ),
+            needed("name", "the guest's name, as in its definition"),
+            needed("memory", "its memory in MiB, as in its definition"),
+            optional(
+                "fence",
+                "the disks to reserve, by default its block devices; none: accept unfenced files",
+            ),
+            optional("within", "directories that file systems of its group bring"),
+            optional(
+                "shared",
+                "yes: all nodes see the same files, whatever their file system is",
+            ),
+            optional("live", "no: it moves by a shutdown and a boot"),
+            optional(
+                "uri",
+                "libvirt on the target of a move: qemu+ssh://{address}/system by default",
+            ),
+            optional(
+                "migrate_s",
+                "seconds after which a migration is aborted: 1800 by default",
+            ),
+            optional(
+                "agent",
+                "yes: it has failed when its guest agent stops answering",
+            ),
+        ],
+        new: Some(super::vm::new),
+    },
 ];
 
 /// When a resource comes back, among those of a group that stood still.
@@ -159,7 +194,7 @@ pub(crate) enum Turn {
 pub(crate) fn turn(kind: &str) -> Turn {
     match kind {
         "filesystem" => Turn::Disks,
-        "unit" => Turn::Code,
+        "unit" | "vm" => Turn::Code,
         _ => Turn::Clients,
     }
 }

@@ -9,7 +9,7 @@ set -euo pipefail
 
 script=$(readlink --canonicalize "$0")
 # Seconds that a command has on the host. A host that hangs must not hold up whoever waits for a test.
-longest=300
+longest=${HOST_SECONDS:-300}
 cgroup2=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
 
 # Process 1 of the new namespaces: makes its file systems, which nobody else sees, and becomes systemd.

@@ -79,11 +79,13 @@ impl Judge<'_> {
         }
         let mut edit = self.edit();
         let views = self.views();
-        for named in [Named::After(name.to_owned()), Named::Apart(name.to_owned())] {
+        for named in [Named::After, Named::Apart, Named::With] {
+            let named = named(name.to_owned());
             let naming = views.index.naming(&named);
             for other in naming.filter_map(|other| views.groups.get(other)) {
                 let (field, names) = match &named {
                     Named::After(_) => ("after", &other.after),
+                    Named::With(_) => ("with", &other.with),
                     Named::Apart(_) | Named::Node(_) => ("apart", &other.apart),
                 };
                 self.forget(&mut edit, of(other, field), names, name);

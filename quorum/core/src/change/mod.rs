@@ -15,6 +15,7 @@ mod configure;
 mod disk;
 mod disk_set;
 mod groups;
+mod guests;
 mod judge;
 mod moves;
 mod nodes;
@@ -183,6 +184,7 @@ impl Change {
             return Ok(effects);
         }
         let after = newest.with(&effects);
+        judge.check_guests(&effects, after.views())?;
         let mut scope = Scope::of(&effects, newest.views(), after.views());
         if let Verb::Configure { awaited, .. } = &self.verb {
             scope.awaited.extend(awaited.iter().cloned());

@@ -50,6 +50,9 @@ impl Judge<'_> {
     pub(super) fn move_group(&self, name: &str, to: Option<&str>) -> Judged {
         let group = self.running(name)?;
         let to = to.map(|to| self.node(to)).transpose()?;
+        if let Some(judged) = self.move_again(group, to.map(|to| to.name.as_str())) {
+            return judged;
+        }
         let Some(present) = &group.assignment else {
             let state = self.standing(group).state;
             let text = format!("{name} {state}: there is nothing to move");
@@ -96,7 +99,8 @@ impl Judge<'_> {
             None => {}
         }
         let mut edit = self.edit();
-        send(&mut edit, group, to);
+        self.stays_with_leader(group, to)?;
+        self.send_gently(&mut edit, group, to);
         edit.delete(of(group, "displaced"));
         edit.delete(of(group, "away_from"));
         Ok(edit.into_effects())
@@ -134,6 +138,7 @@ impl Judge<'_> {
 
     pub(super) fn hold(&self, name: &str) -> Judged {
         let group = self.group(name)?;
+        self.is_at_rest(name)?;
         let moves = group
             .assignment
             .as_ref()

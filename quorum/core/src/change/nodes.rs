@@ -1,7 +1,7 @@
 //! The cluster itself, and its nodes and networks.
 
 use super::judge::{Judge, Judged, apply, names, new_name, refuse};
-use super::moves::{of, send};
+use super::moves::of;
 use super::{Setting, code};
 use crate::ids::NodeNumber;
 use crate::views::{Edit, Group, Named, fields_of, key};
@@ -170,7 +170,7 @@ impl Judge<'_> {
                 .assignment
                 .as_ref()
                 .is_some_and(|present| !present.released && present.node != name);
-            let comes = runs_elsewhere && group.wanted && !group.held;
+            let comes = runs_elsewhere && group.wanted && !group.held && group.copy_on().is_none();
             comes && group.was_moved_from(name) && !group.is_on_quorum_disk()
         });
         let mut edit = self.edit();
@@ -178,7 +178,7 @@ impl Judge<'_> {
             // What could not run there would stop for nothing.
             let obstacles = resumed.standing(group).obstacles;
             if !obstacles.iter().any(|(node, _)| node == name) {
-                send(&mut edit, group, name);
+                self.send_gently(&mut edit, group, name);
             }
         }
         effects.extend(edit.into_effects());

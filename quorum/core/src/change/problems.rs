@@ -51,6 +51,7 @@ impl Scope {
             Object::Group(name) => {
                 naming(Named::After(name.clone()));
                 naming(Named::Apart(name.clone()));
+                naming(Named::With(name.clone()));
                 self.groups.insert(name.clone());
                 let resources = views.groups.get(name).into_iter();
                 let resources = resources.flat_map(|group| group.resources.values());
@@ -155,7 +156,26 @@ impl Found<'_> {
             let text = format!("{name} prefers {node}, which is not one of its possible nodes");
             self.tell(code::USAGE, text);
         }
-        for (field, others) in [("after", &group.after), ("apart", &group.apart)] {
+        for leader in group.with.iter().filter_map(|name| present(views, name)) {
+            let other = &leader.name;
+            if let Some(next) = leader.with.first().filter(|_| other != name) {
+                let text = format!(
+                    "{name} would follow {other}, which follows {next}: all groups that stay together name the same one"
+                );
+                self.tell(code::USAGE, text);
+            }
+            if group.apart.contains(other) || leader.apart.contains(&group.name) {
+                self.tell(
+                    code::USAGE,
+                    format!("{name} cannot stay both with {other} and apart from it"),
+                );
+            }
+        }
+        for (field, others) in [
+            ("after", &group.after),
+            ("apart", &group.apart),
+            ("with", &group.with),
+        ] {
             for other in others {
                 if other == name {
                     self.tell(code::USAGE, format!("{name} names itself in \"{field}\""));

@@ -6,7 +6,14 @@ use crate::database::Value;
 use crate::views::{Failure, key};
 
 /// The keys of a group that name one node.
-const OF_GROUP: [&str; 5] = ["node", "target", "back", "last", "displaced"];
+const OF_GROUP: [&str; 6] = [
+    "node",
+    "target",
+    "back",
+    "last",
+    "displaced",
+    "migration_to",
+];
 
 impl Judge<'_> {
     pub(super) fn rename(&self, old: &str, new: &str, addresses: &[String]) -> Judged {
@@ -59,7 +66,7 @@ fn renamed(field: &str, value: &Value, old: &str, new: &str) -> Option<Value> {
         ("prefer" | "only" | "away_from", Value::List(nodes)) => {
             Value::List(nodes.iter().map(name).collect())
         }
-        ("failures", Value::List(failures)) => {
+        ("failures" | "stayed", Value::List(failures)) => {
             let failures = failures.iter().map(|text| match text.parse::<Failure>() {
                 Ok(failure) if failure.node == old => {
                     let node = new.to_owned();

@@ -78,7 +78,10 @@ impl Node {
             let changed = views.groups.changed_since(&self.views.views.groups);
             let assigned = |name| named::assigned(views.groups.get(name)?, own);
             let changed = changed.into_iter();
-            let changed = changed.map(|name| (name.clone(), assigned(name)));
+            let changed = changed.flat_map(|name| {
+                let sides = super::sides::of(&views, name, own);
+                sides.into_iter().chain([(name.clone(), assigned(name))])
+            });
             self.runner.reassigned(now.at, position, changed);
         } else {
             let named = named::named(&views, own, position);

@@ -30,6 +30,7 @@ mod output;
 mod owning;
 mod picture;
 mod planning;
+mod sides;
 mod state;
 mod trust;
 mod yielding;
@@ -48,7 +49,7 @@ use crate::placement::Clock;
 use crate::resource::{Found, News, Runner};
 use crate::times::ClusterTimes;
 use crate::update::{Contradiction, Copy};
-use crate::views::Views;
+use crate::views::{Size, Views};
 use asks::{Asks, Whom};
 use boot::Boot;
 use desk::Desk;
@@ -100,6 +101,8 @@ pub struct Node {
     life: Life,
     times: ClusterTimes,
     by_signals: bool,
+    /// What this machine has for groups.
+    size: Size,
     /// How this node stands in each network.
     networks: BTreeMap<String, Interface>,
     /// None until somebody has looked.
@@ -201,6 +204,7 @@ impl Node {
             life,
             times,
             by_signals,
+            size: Size::default(),
             networks: BTreeMap::new(),
             reach: None,
             boot: Boot::default(),
@@ -236,6 +240,13 @@ impl Node {
         node.read_copy(now);
         node.settle(now);
         node
+    }
+
+    /// The same on a machine that has this much for groups. It is reported with the node's first state.
+    #[must_use]
+    pub const fn with_size(mut self, size: Size) -> Self {
+        self.size = size;
+        self
     }
 
     /// The same with other guards: for the tests that each is noticed.
@@ -572,6 +583,7 @@ impl Node {
                 groups,
                 has_freezer,
                 networks: self.networks.clone(),
+                size: Some(self.size),
             };
             self.states.take(now.at, self.me, state);
         }

@@ -34,6 +34,11 @@ pub(super) fn named(views: &Views, own: Option<&Node>, applied: Position) -> Nam
     let groups = views.groups.values();
     let groups = groups.filter_map(|group| Some((group.name.clone(), assigned(group, own)?)));
     named.groups = groups.collect();
+    let migrating = views.groups.values().filter(|one| one.migration.is_some());
+    let sides = migrating.flat_map(|group| super::sides::of(views, &group.name, own));
+    named
+        .groups
+        .extend(sides.filter_map(|(name, side)| Some((name, side?))));
     named
 }
 
@@ -41,12 +46,14 @@ pub(super) fn named(views: &Views, own: Option<&Node>, applied: Position) -> Nam
 pub(super) fn assigned(group: &Group, own: &Node) -> Option<Assigned> {
     let assignment = group.assignment.as_ref();
     let assignment = assignment.filter(|one| one.node == own.name)?;
-    Some(Assigned {
+    let mut assigned = Assigned {
         assignment: assignment.at,
         released: assignment.released,
         held: group.held,
         resources: specs(group),
-    })
+    };
+    super::sides::adjust(group, &mut assigned);
+    Some(assigned)
 }
 
 fn specs(group: &Group) -> std::collections::BTreeMap<String, Spec> {
@@ -56,7 +63,7 @@ fn specs(group: &Group) -> std::collections::BTreeMap<String, Spec> {
         .collect()
 }
 
-fn spec(resource: &Resource) -> Spec {
+pub(super) fn spec(resource: &Resource) -> Spec {
     let times = match resource.on_failure {
         OnFailure::Never => 0,
         OnFailure::Move | OnFailure::Stay => resource.restarts_max,

@@ -5,7 +5,7 @@ use crate::membership::{self, Membership, Role};
 use crate::placement::{FailureSeen, GroupSeen, NodeSeen, Seen};
 use crate::resource::{GroupStage, Report};
 use crate::times::ClusterTimes;
-use crate::views::Views;
+use crate::views::{Size, Views};
 use crate::{Instant, SharedMap};
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,9 @@ pub struct NodeState {
     /// How it stands in each network, by that network's name.
     #[cbor(n(4), default)]
     pub networks: BTreeMap<String, Interface>,
+    /// What it has for groups. A version that knows no guests does not report it.
+    #[cbor(n(8), default)]
+    pub size: Option<Size>,
 }
 
 /// How a node stands in one network.
@@ -193,6 +196,7 @@ pub(super) fn seen<'a>(
         let faults = state.networks.iter();
         let faults = faults.filter_map(|(name, one)| Some((name.clone(), one.fault.clone()?)));
         node.faults = faults.collect();
+        (node.size, node.predates_guests) = (state.size.unwrap_or_default(), state.size.is_none());
         let all = || state.groups.iter();
         let some = |only: &'a BTreeSet<String>| {
             let some = only.iter();
@@ -201,6 +205,11 @@ pub(super) fn seen<'a>(
         let all = only.is_none().then(all).into_iter().flatten();
         let some = only.map(some).into_iter().flatten();
         for (group, report) in all.chain(some) {
+            if let Some(group) = crate::migration::group_of_side(group) {
+                let steps = &mut seen.groups.entry(group.to_owned()).or_default().steps;
+                steps.extend(super::sides::verdicts(group, report, &state.groups));
+                continue;
+            }
             let online_for = states.online_for(now, *number, group);
             let group = seen.groups.entry(group.clone()).or_default();
             take_report(group, name, report, online_for);

@@ -3,7 +3,7 @@
 use super::{Clock, Guard, Guards, Order, Seen};
 use crate::database::{Database, Effect, Key, Value};
 use crate::ids::Position;
-use crate::views::{Assignment, Edit, Group, Named, Views};
+use crate::views::{Assignment, Edit, Group, Load, Named, Views};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +24,10 @@ pub(super) struct Board<'a> {
     moved: BTreeMap<&'a str, Option<String>>,
     /// How many groups each node has more than before.
     more: BTreeMap<String, isize>,
+    /// What each node has to carry more than before. Room that becomes free counts from the next round on.
+    loads: BTreeMap<String, Load>,
+    /// The groups for which this round has opened a migration, each with its target.
+    opened: BTreeMap<&'a str, String>,
 }
 
 impl<'a> Board<'a> {
@@ -43,6 +47,8 @@ impl<'a> Board<'a> {
             next,
             moved: BTreeMap::new(),
             more: BTreeMap::new(),
+            loads: BTreeMap::new(),
+            opened: BTreeMap::new(),
         }
     }
 
@@ -87,6 +93,20 @@ impl<'a> Board<'a> {
 
     /// This round gives an order for this group: the next ones go by it.
     pub(super) fn note(&mut self, group: &'a Group, order: &Order) {
+        let opens = order.sets("migration_to");
+        if let Some(to) = order.names_node().or(opens)
+            && !super::room::takes_room(group, to)
+        {
+            let load = self.loads.entry(to.to_owned()).or_default();
+            load.size = load.size.plus(group.size);
+        }
+        if let Some(to) = opens {
+            for node in group.node().into_iter().chain([to]) {
+                self.loads.entry(node.to_owned()).or_default().migrations += 1;
+            }
+            self.opened.insert(&group.name, to.to_owned());
+        }
+
         let key = |effect: &Effect| match effect {
             Effect::Set(key, _) | Effect::Delete(key) => key.clone(),
         };
@@ -106,6 +126,29 @@ impl<'a> Board<'a> {
         match self.moved.get(group) {
             Some(node) => node.as_deref(),
             None => self.views.groups.get(group)?.node(),
+        }
+    }
+
+    /// The node that has this group or is about to get it, orders of this round included.
+    pub(super) fn heads_for<'g>(&'g self, group: &'g Group) -> Option<&'g str> {
+        let name = group.name.as_str();
+        if self.moved.contains_key(name) {
+            return self.node_of(name);
+        }
+        let opened = self.opened.get(name).map(String::as_str);
+        opened
+            .or(group.copy_on())
+            .or(group.target.as_deref())
+            .or(group.node())
+    }
+
+    /// What groups take on this node, orders of this round included.
+    pub(super) fn load(&self, node: &str) -> Load {
+        let before = self.views.index.load(node);
+        let more = self.loads.get(node).copied().unwrap_or_default();
+        Load {
+            size: before.size.plus(more.size),
+            migrations: before.migrations + more.migrations,
         }
     }
 

@@ -27,6 +27,8 @@ pub enum Obstacle {
     Unable(String),
     /// The group has an address in this network, where nobody reaches the node for this reason.
     Unreached(String, String),
+    /// It has too little memory or too few processors left.
+    NoRoom(String),
 }
 
 /// As words that go behind the node's name.
@@ -44,6 +46,7 @@ impl fmt::Display for Obstacle {
                     "does not own the quorum disk, which the group is on; {owner} does"
                 )
             }
+            Self::NoRoom(lack) => write!(f, "has no room: {lack}"),
             Self::Unable(why) => write!(f, "cannot run it: {why}"),
             Self::Unreached(network, why) => {
                 write!(f, "is unreachable in the network {network}: {why}")
@@ -102,7 +105,8 @@ impl<'a> Board<'a> {
         let unable = seen.and_then(|seen| seen.unable.get(name));
         let unable = unable.filter(|_| self.stands(Guard::UnableGetsNone));
         let unable = unable.map(|why| Obstacle::Unable(why.clone()));
-        self.network_obstacle(group, name).or(unable)
+        let why = self.network_obstacle(group, name).or(unable);
+        why.or_else(|| self.room_obstacle(group, node))
     }
 
     /// A network in which the group has an address, and in which nobody reaches this node. Where the group is already its own checks
@@ -144,6 +148,10 @@ impl<'a> Board<'a> {
     pub(super) fn choices(&self, group: &Group) -> Vec<&'a Node> {
         let able = |node: &&Node| self.obstacle(group, node).is_none();
         let mut nodes: Vec<&Node> = self.views.nodes.values().filter(able).collect();
+        if nodes.is_empty() {
+            let refuges = self.refuges(group);
+            nodes.extend(refuges.filter_map(|name| self.able_again(group, name)));
+        }
         nodes.sort_by_cached_key(|node| self.rank(group, node));
         nodes
     }
@@ -163,9 +171,13 @@ impl<'a> Board<'a> {
         let name = node.name.as_str();
         let preferred = group.prefer.iter().position(|one| one == name);
         let moved_from_last = group.node().is_none() && group.last.as_deref() != Some(name);
+        let (separated, cramped) = self.separation(group, node);
         Rank {
             failed: self.has_failed_on(group, node) && self.stands(Guard::FailedThereLast),
             quarantined: self.is_quarantined(node) && self.stands(Guard::QuarantinedLast),
+            separated,
+            cramped,
+            fullness: self.fullness(group, node),
             beside: self.is_beside(&group.name, name) && self.stands(Guard::ApartFirst),
             preferred: if_stands(
                 Guard::PreferredFirst,
@@ -185,7 +197,7 @@ impl<'a> Board<'a> {
         node.number.0.wrapping_sub(from).wrapping_sub(1)
     }
 
-    fn has_failed_on(&self, group: &Group, node: &Node) -> bool {
+    pub(super) fn has_failed_on(&self, group: &Group, node: &Node) -> bool {
         self.failures_on(group, &node.name, FAILURE_PERIOD) > 0
     }
 
@@ -226,9 +238,12 @@ pub(super) const QUARANTINE: Duration = Duration::from_hours(2);
 struct Rank {
     failed: bool,
     quarantined: bool,
+    separated: usize,
     beside: bool,
+    cramped: bool,
     preferred: usize,
     moved_from_last: bool,
+    fullness: u64,
     groups: usize,
     distance: u8,
 }

@@ -28,10 +28,11 @@ impl Board<'_> {
         let home = group.displaced.iter().filter(|_| group.prefer.is_empty());
         let mut goals = better.chain(home).filter_map(|name| self.able(group, name));
         let goal = goals.find(|node| node.name != present.node && self.is_good_for(group, node))?;
+        if self.leaders_node(group).is_some() {
+            return None;
+        }
         let mut draft = Draft::group(self, group, "failback");
-        draft.set("released", true);
-        draft.set("target", goal.name.as_str());
-        draft.set("back", present.node.as_str());
+        draft.send(group, present, &goal.name);
         draft.clear(&["away_from"]);
         draft.order(format!(
             "{} goes back to {}, which it prefers",
@@ -44,7 +45,8 @@ impl Board<'_> {
         let steady = up_for.is_some_and(|span| span >= STEADY) && !self.is_quarantined(node);
         let tries = self.failures_on(group, &node.name, MOVES_PERIOD);
         let just_failed = self.failures_on(group, &node.name, FAILURE_PERIOD) > 0;
-        (steady || !self.stands(Guard::FailbackWaitsForASteadyNode))
+        !self.has_stayed_away(group, node)
+            && (steady || !self.stands(Guard::FailbackWaitsForASteadyNode))
             && (tries < TRIES_MAX && !just_failed || !self.stands(Guard::FailbackTriesAreBounded))
     }
 }

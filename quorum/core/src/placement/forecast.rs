@@ -4,6 +4,7 @@ use super::board::Board;
 use super::supposed::{disk_fails, network_fails, node_fails};
 use super::{Clock, Guards, Order, Seen, disk_goes_to, plan, state_of};
 use crate::database::{Database, Effect};
+use crate::migration::{Migration, Stage, Step, StepSeen, Verdict};
 use crate::views::Group;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -53,6 +54,8 @@ pub struct Fate {
 
 /// Rounds of planning until nothing changes any more. A group needs four at most: released, named, online, sent back.
 const ROUNDS_MAX: usize = 64;
+/// A migration is opened, quiets its group, copies, switches and ends.
+const ROUNDS_OF_GUEST: usize = 5;
 
 /// What would come of this.
 #[must_use]
@@ -83,7 +86,14 @@ pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -
         WhatIf::DiskFails => {}
     }
     let mut orders = Vec::new();
-    for _ in 0..ROUNDS_MAX {
+    // Guests migrate a few at a time.
+    let guests = database
+        .views()
+        .groups
+        .values()
+        .filter_map(Group::live_guest)
+        .count();
+    for _ in 0..ROUNDS_MAX + guests * ROUNDS_OF_GUEST {
         next.place += 1;
         let round = plan(&database, &seen, next, clock);
         if round.is_empty() {
@@ -189,6 +199,22 @@ fn runs_on<'a>(group: &'a Group, seen: &Seen) -> Option<&'a str> {
     runs.then_some(present.node.as_str())
 }
 
+/// What the steps of this migration would report.
+fn verdicts(open: &Migration, arrives: bool) -> Vec<StepSeen> {
+    let steps = open.stage.steps().iter().chain([&Step::Receive]);
+    let seen = |step: &Step| StepSeen {
+        migration: open.since,
+        step: *step,
+        verdict: match step {
+            Step::Send if arrives && open.stage == Stage::Copy => Verdict::Left,
+            Step::Send | Step::Resume => Verdict::Runs("the migration is aborted".into()),
+            Step::Receive | Step::Check | Step::Quiet | Step::Cancel => Verdict::Ready,
+        },
+        is_alone: true,
+    };
+    steps.map(seen).collect()
+}
+
 /// Every member does what the database says, and reports it.
 fn obey(database: &Database, seen: &mut Seen) {
     for group in database.views().groups.values() {
@@ -198,7 +224,11 @@ fn obey(database: &Database, seen: &mut Seen) {
         if !seen.is_member(&present.node) {
             continue;
         }
+        let arrives = group.copy_on().is_some_and(|to| seen.is_member(to));
         let report = seen.groups.entry(group.name.clone()).or_default();
+        if let Some(open) = &group.migration {
+            report.steps = verdicts(open, arrives);
+        }
         if present.released {
             report.online = None;
             report.stopped = Some(present.at);

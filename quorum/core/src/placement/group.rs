@@ -28,7 +28,7 @@ fn is_void(group: &Group, failure: &FailureSeen) -> bool {
 
 /// Why the next node is named.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
+pub(super) enum Cause {
     /// Nobody was named.
     Start,
     /// An operator, or a failback, sends it there.
@@ -181,12 +181,22 @@ impl<'a> Board<'a> {
                 .is_none()
                 .then(|| self.release(group, "placement", reason))?;
         }
+        if let Some(migration) = &group.migration {
+            let order = self.migrate(group, present, migration);
+            // Until the switch nothing else may happen to the group.
+            if order.is_some() || group.copy_on().is_some() {
+                return order;
+            }
+        }
         let seen = self.seen.groups.get(name);
         let failure = seen.and_then(|seen| seen.failed.as_ref());
         let counts =
             |failure: &&FailureSeen| failure.assignment == present.at && !is_void(group, failure);
         if let Some(failure) = failure.filter(counts) {
             return self.after_failure(group, present, &failure.why);
+        }
+        if let Some(to) = &group.target {
+            return self.send_live(group, present, to);
         }
         let node = self.views.nodes.get(from)?;
         let elsewhere = || self.untried(group, Some(from));
@@ -208,8 +218,18 @@ impl<'a> Board<'a> {
             return self
                 .try_again(group, present)
                 .or_else(|| self.arrive(group, present))
+                .or_else(|| self.follow(group, present))
                 .or_else(|| self.fail_back(group, present));
         };
+        if group.live_guest().is_some() && !node.evicted {
+            if let Some(to) = self.live_choice(group) {
+                return self.open(group, present, &to.name);
+            }
+            // A guest is stopped only for a node that goes away.
+            if !node.leaving {
+                return self.arrive(group, present);
+            }
+        }
         self.release(group, "placement", format!("{why}: {name} is released"))
     }
 
@@ -330,6 +350,7 @@ impl<'a> Board<'a> {
         let mut draft = Draft::group(self, group, "placement");
         draft.set("last", present.node.as_str());
         draft.clear(&["node", "assigned", "released", "target", "back", "freed"]);
+        draft.clear(Group::MIGRATION);
         draft.order(format!("{} has stopped on {}", group.name, present.node))
     }
 
@@ -341,6 +362,14 @@ impl<'a> Board<'a> {
         cause: Cause,
         reason: String,
     ) -> Option<Order> {
+        self.name_node(&mut draft, group, to, cause);
+        draft.clear(Group::MIGRATION);
+        draft.clear(&["continues", "continues_in"]);
+        draft.order(reason)
+    }
+
+    /// Makes the next assignment.
+    pub(super) fn name_node(&self, draft: &mut Draft<'_>, group: &Group, to: &str, cause: Cause) {
         draft.set("node", to);
         draft.set("assigned", self.next.to_string());
         draft.clear(&["released", "target", "last", "freed", "failed", "mended"]);
@@ -365,7 +394,6 @@ impl<'a> Board<'a> {
         if let Some(home) = home.filter(|home| *home != to && group.displaced.is_none()) {
             draft.set("displaced", home);
         }
-        draft.order(reason)
     }
 
     fn failures_and(&self, group: &Group, node: &str) -> Vec<String> {

@@ -20,16 +20,20 @@ mod failback;
 mod forecast;
 mod group;
 mod guards;
+mod migrating;
 mod nodes;
+mod room;
 mod seen;
 mod standing;
 mod supposed;
+mod together;
 mod waits;
 
 pub use candidates::{Obstacle, avoided};
 pub use forecast::{Fate, Forecast, WhatIf, forecast, if_its_node_fails};
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
+pub use room::{capacity, taken};
 pub use seen::{Clock, FailureSeen, GroupSeen, NodeSeen, Seen, needed_for};
 pub use standing::{Standing, State, Wait, leaves, standing, state_of};
 
@@ -44,20 +48,27 @@ pub struct Order {
     pub about: Key,
     /// What changes.
     pub effects: Vec<Effect>,
-    /// Which part of the cluster wants it: `failover`, `failback`, `placement` or `membership`.
+    /// Which part of the cluster wants it: `failover`, `failback`, `placement`, `migration` or `membership`.
     pub who: &'static str,
     /// Why, in a sentence for people.
     pub reason: String,
 }
 
 impl Order {
+    /// The text that it writes into this field of its object.
+    fn sets(&self, field: &str) -> Option<&str> {
+        self.effects.iter().find_map(|effect| match effect {
+            Effect::Set(key, value) if key.below(self.about.as_str()) == Some(field) => {
+                value.text()
+            }
+            Effect::Set(..) | Effect::Delete(_) => None,
+        })
+    }
+
     /// The node that it names for a group.
     #[must_use]
     pub fn names_node(&self) -> Option<&str> {
-        self.effects.iter().find_map(|effect| match effect {
-            Effect::Set(key, node) if key.below(self.about.as_str()) == Some("node") => node.text(),
-            Effect::Set(..) | Effect::Delete(_) => None,
-        })
+        self.sets("node")
     }
 }
 

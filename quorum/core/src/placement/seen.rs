@@ -1,7 +1,8 @@
 //! What the planner is told beside the database: the owner's book, and what the nodes have reported.
 
 use crate::ids::{Life, Position};
-use crate::views::Views;
+use crate::migration::StepSeen;
+use crate::views::{Size, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -31,6 +32,10 @@ pub struct NodeSeen {
     pub end_is_over: bool,
     /// The networks in which nobody reaches it, each with the reason: a missing link, for example.
     pub faults: BTreeMap<String, String>,
+    /// The memory and the processors that it has for groups.
+    pub size: Size,
+    /// Its version knows neither guests nor sizes.
+    pub predates_guests: bool,
 }
 
 /// What has been reported of one group.
@@ -48,6 +53,8 @@ pub struct GroupSeen {
     pub failed: Option<FailureSeen>,
     /// The nodes that say that they cannot run it now, each with its reason: a mount that is left over, for example.
     pub unable: BTreeMap<String, String>,
+    /// The verdicts of the steps of its migrations.
+    pub steps: Vec<StepSeen>,
 }
 
 /// A failure, as its node reports it.

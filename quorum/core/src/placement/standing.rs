@@ -96,7 +96,9 @@ pub fn leaves(database: &Database, seen: &Seen, clock: Clock, group: &Group) -> 
     next.place += 1;
     let board = Board::new(database, seen, next, clock, Guards::ALL_ON);
     let stays = group.assignment.as_ref().is_some_and(|one| !one.released);
-    !(stays && (group.wanted || group.held)) || board.order_for(group).is_some()
+    !(stays && (group.wanted || group.held))
+        || board.is_to_migrate(group)
+        || board.order_for(group).is_some()
 }
 
 impl Board<'_> {

@@ -74,7 +74,7 @@ impl Spec {
     #[must_use]
     pub fn is_unguarded(&self) -> bool {
         match self.kind.as_str() {
-            "filesystem" => self
+            "filesystem" | crate::migration::GUEST => self
                 .parameters
                 .get("fence")
                 .is_some_and(|fence| fence == "none"),

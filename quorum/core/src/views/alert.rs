@@ -44,6 +44,7 @@ pub const EVENTS: &[(&str, Alert)] = &[
     ("interface-up", Alert::Cluster),
     ("late-change", Alert::Cluster),
     ("membership", Alert::Cluster),
+    ("migration", Alert::Cluster),
     ("monitor-hung", Alert::Cluster),
     ("network", Alert::Cluster),
     ("quorum-disk", Alert::Cluster),

@@ -7,6 +7,7 @@ use super::group::{Failback, Failure};
 use super::network::Prefix;
 use crate::database::Value;
 use crate::ids::Position;
+use crate::migration::Stage;
 
 /// What may stand at a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,6 +91,9 @@ const DAY_S: i64 = 86_400;
 
 /// The longest way in which a host names a disk.
 const DISK_NAME_MAX: usize = 1024;
+/// In MiB, up to a pebibyte.
+const MEMORY: Form = Form::Number(1, 1 << 30);
+const PROCESSORS: Form = Form::Number(1, 1 << 20);
 
 pub(super) const CLUSTER: &[Field] = &[
     cluster("name", Form::Name),
@@ -125,6 +129,8 @@ pub(super) const NODE: &[Field] = &[
     cluster("number", Form::Number(1, 255)),
     cluster("fingerprint", Form::Text(128)),
     people("addresses", Form::Texts),
+    people("memory", MEMORY),
+    people("processors", PROCESSORS),
     cluster("paused", Form::Flag),
     cluster("keep", Form::Flag),
     cluster("leaving", Form::Flag),
@@ -178,6 +184,9 @@ pub(super) const GROUP: &[Field] = &[
     people("failback_days", Form::Days),
     people("after", Form::Names),
     people("apart", Form::Names),
+    people("with", Form::Names),
+    people("memory", MEMORY),
+    people("processors", PROCESSORS),
     people("moves_max", Form::Number(0, 60)),
     cluster("hold", Form::Flag),
     cluster("node", Form::Name),
@@ -194,6 +203,15 @@ pub(super) const GROUP: &[Field] = &[
     cluster("failures", Form::Failures),
     cluster("moves", Form::Moments),
     cluster("deleting", Form::Flag),
+    cluster("migration", Form::Position),
+    cluster("migration_of", Form::Position),
+    cluster("migration_to", Form::Name),
+    cluster("migration_stage", Form::Word(Stage::WORDS)),
+    cluster("migration_ms", Form::Number(0, i64::MAX)),
+    cluster("continues", Form::Position),
+    cluster("continues_in", Form::Position),
+    cluster("stayed", Form::Failures),
+    cluster("stayed_why", Form::Text(TEXT_BYTES_MAX)),
 ];
 
 pub(super) const RESOURCE: &[Field] = &[

@@ -1,10 +1,12 @@
 //! One group, as the database has it: what people want of it, and where it is.
 
 use super::fields::GROUP;
+use super::guest::{self, Size};
 use super::read::Reader;
 use super::{Cluster, Days, RESOURCES_MAX, Read, Resource, check_name};
 use crate::database::Database;
 use crate::ids::Position;
+use crate::migration::Migration;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -30,6 +32,18 @@ pub struct Group {
     pub after: Vec<String>,
     /// The groups that it keeps away from.
     pub apart: Vec<String>,
+    /// The groups that it stays with. It follows the first.
+    pub with: Vec<String>,
+    /// The room that it takes on a node.
+    pub size: Size,
+    /// Its guest is moving while it runs.
+    pub migration: Option<Migration>,
+    /// The migration that has led to the present assignment.
+    pub continues: Option<Position>,
+    /// The targets to which a migration has failed lately, the last one last.
+    pub stayed: Vec<Failure>,
+    /// Why the last migration failed.
+    pub stayed_why: Option<String>,
     /// So often it moves by itself in six hours; then it has failed.
     pub moves_max: u32,
     /// Hands off: it is neither checked, restarted nor moved. So it is with all groups while the cluster is held, but for one that is
@@ -102,7 +116,10 @@ impl Group {
         };
         let goes_on = assignment.as_ref().is_some_and(|one| one.released);
         let is_cluster_held = database.get(Cluster::HOLD).is_some();
-        let held = read.flag("hold")? || is_cluster_held && !goes_on;
+        let migration = guest::migration(&read, assignment.as_ref())?;
+        let continues = guest::continues(&read, assignment.as_ref())?;
+        // A hold in the middle of a migration would leave the guest paused.
+        let held = migration.is_none() && (read.flag("hold")? || is_cluster_held && !goes_on);
         let mut resources = BTreeMap::new();
         for name_of_one in database.names_below(&format!("groups/{name}/resources")) {
             if resources.len() == RESOURCES_MAX {
@@ -111,6 +128,10 @@ impl Group {
             if let Some(resource) = Resource::of(database, name, name_of_one)? {
                 resources.insert(name_of_one.to_owned(), resource);
             }
+        }
+        let mut size = Size::read(&read)?;
+        if size.memory == 0 {
+            size.memory = guest::memory_of(resources.values());
         }
         Ok(Some(Self {
             name: name.to_owned(),
@@ -121,6 +142,12 @@ impl Group {
             failback_days: read.parsed("failback_days")?.unwrap_or_default(),
             after: read.list("after")?,
             apart: read.list("apart")?,
+            with: read.list("with")?,
+            size,
+            migration,
+            continues,
+            stayed: read.all_parsed("stayed")?,
+            stayed_why: read.text("stayed_why")?,
             moves_max: read.number("moves_max", Self::MOVES_MAX)?,
             held,
             assignment,

@@ -1,6 +1,6 @@
 //! Who names whom: by it a change is held to the objects that it can concern, however many others there are.
 
-use super::{Group, Node};
+use super::{Group, Node, Size};
 use crate::SharedMap;
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,6 +11,8 @@ pub(crate) enum Named {
     After(String),
     /// A group that they keep away from.
     Apart(String),
+    /// A group that they stay with.
+    With(String),
     /// A node that they prefer, or that may run them.
     Node(String),
 }
@@ -24,6 +26,14 @@ pub(crate) enum Holder {
     Resource(String, String),
 }
 
+/// What groups take on one node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Load {
+    pub(crate) size: Size,
+    /// The open migrations of which it is the source or the target.
+    pub(crate) migrations: usize,
+}
+
 /// Who names what, and who has which address.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Index {
@@ -32,6 +42,7 @@ pub(crate) struct Index {
     holders: SharedMap<(IpAddr, Holder), ()>,
     /// How many groups each node has.
     counts: SharedMap<String, usize>,
+    loads: SharedMap<String, Load>,
 }
 
 impl Index {
@@ -46,6 +57,30 @@ impl Index {
     /// How many groups a node has.
     pub(crate) fn count(&self, node: &str) -> usize {
         self.counts.get(node).copied().unwrap_or_default()
+    }
+
+    /// What groups take on this node.
+    pub(crate) fn load(&self, node: &str) -> Load {
+        self.loads.get(node).copied().unwrap_or_default()
+    }
+
+    fn weigh(&mut self, group: &Group, is_there: bool) {
+        let migrations = usize::from(group.copy_on().is_some());
+        for node in group.node().into_iter().chain(group.copy_on()) {
+            let mut load = self.load(node);
+            if is_there {
+                load.size = load.size.plus(group.size);
+                load.migrations += migrations;
+            } else {
+                load.size = load.size.minus(group.size);
+                load.migrations -= migrations;
+            }
+            if load == Load::default() {
+                self.loads.remove(node);
+            } else {
+                self.loads.insert(node.to_owned(), load);
+            }
+        }
     }
 
     /// Who has this address. A group that is being deleted counts no more.
@@ -66,11 +101,13 @@ impl Index {
     pub(super) fn group(&mut self, group: &Group, is_there: bool) {
         let after = group.after.iter().cloned().map(Named::After);
         let apart = group.apart.iter().cloned().map(Named::Apart);
+        let apart = apart.chain(group.with.iter().cloned().map(Named::With));
         let nodes = group.prefer.iter().chain(&group.only).cloned();
         for named in after.chain(apart).chain(nodes.map(Named::Node)) {
             let entry = (named, group.name.clone());
             note(&mut self.naming, entry, is_there);
         }
+        self.weigh(group, is_there);
         if let Some(node) = group.node() {
             // A node without groups has no entry, as if it had never had one.
             match self.count(node) {

@@ -1,8 +1,8 @@
 //! One node, as the database has it.
 
-use super::Read;
 use super::fields::NODE;
 use super::read::Reader;
+use super::{Read, Size};
 use crate::database::Database;
 use crate::ids::{Life, NodeNumber, Position};
 
@@ -32,6 +32,8 @@ pub struct Node {
     pub life: Option<Life>,
     /// When it was lost, in milliseconds since 1970: the last times only.
     pub losses: Vec<u64>,
+    /// What groups may take there, as far as an operator has set it.
+    pub size: Size,
 }
 
 impl Node {
@@ -67,6 +69,7 @@ impl Node {
             admitted: read.position("admitted")?,
             life,
             losses: read.all_parsed("losses")?,
+            size: Size::read(&read)?,
         }))
     }
 }

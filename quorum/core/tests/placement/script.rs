@@ -12,6 +12,7 @@
 //! brief G N WHY                    it begins there, and fails when the nodes obey again
 //! unable G N WHY | able G N        a node says that it cannot run it, or that it can again
 //! unplug N NET WHY | plug N NET    nobody reaches the node in this network, or everybody does again
+//! earlier N                        the node runs a version that knows no guests
 //! cold yes|no                      the whole cluster has just started
 //! owner N                          it owns the quorum disk from now on
 //! disk                             the quorum disk goes where it is to go, if it may
@@ -117,6 +118,10 @@ impl Script {
             "plug" => {
                 let node = world.seen.nodes.entry(node()?.to_owned()).or_default();
                 node.faults.remove(words.at(1)?);
+            }
+            "earlier" => {
+                let node = world.seen.nodes.entry(node()?.to_owned()).or_default();
+                node.predates_guests = true;
             }
             "cold" => world.seen.cold = words.at(0)? == "yes",
             "owner" => world.own(words.at(0)?),

@@ -23,6 +23,7 @@
 //! | what may go wrong | `faults` |
 //! | what a seed means, and when all is over | `plan` |
 //! | every single fault at every moment | `one_fault` |
+//! | a guest that migrates | `guests` |
 //! | what a change, a join and a failover cost | `growth` |
 //! | what must hold | `checkers` |
 //! | worlds as text | `script` (feature) |
@@ -39,6 +40,7 @@ mod disks;
 mod faults;
 mod first;
 mod growth;
+mod guests;
 mod host;
 mod log;
 mod monitors;
@@ -61,6 +63,9 @@ mod world;
 mod writer;
 
 pub use growth::{Cost, Growth};
+#[cfg(feature = "script")]
+pub use guests::GuestScript;
+pub use guests::{lives_with_guests, run_with_guests};
 pub use one_fault::{lives, lives_on_the_way, lives_with_sets, one_fault};
 pub use plan::{Report, run, run_on_an_honest_disk, seeds_with_sets};
 pub use transitions::transitions;

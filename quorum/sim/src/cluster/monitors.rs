@@ -2,6 +2,7 @@
 
 use quorum_core::Instant;
 use quorum_core::ids::Position;
+use quorum_core::migration::GUEST;
 use quorum_core::resource::{Found, News, Order, Spec, State, Unit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -169,6 +170,41 @@ impl Monitors {
             }));
         }
         found
+    }
+
+    /// Whether this unit stands still; none if it is not here.
+    pub(super) fn is_frozen(&self, unit: &Unit) -> Option<bool> {
+        let group = self.groups.get(&(unit.group.clone(), unit.assignment))?;
+        group
+            .units
+            .contains_key(&unit.resource)
+            .then_some(group.frozen)
+    }
+
+    /// The units that run.
+    pub(super) fn at_work(&self) -> Vec<(Unit, Spec)> {
+        let found = self.found().into_iter().filter(|found| !found.frozen);
+        found.map(|found| (found.unit, found.spec)).collect()
+    }
+
+    /// This unit has ended by itself.
+    pub(super) fn forget(&mut self, unit: &Unit) {
+        if let Some(group) = self.groups.get_mut(&(unit.group.clone(), unit.assignment)) {
+            group.units.remove(&unit.resource);
+        }
+    }
+
+    /// The groups of which more runs than the workers of a guest, which has a checker of its own.
+    pub(super) fn serving(&self) -> impl Iterator<Item = &str> {
+        let serves = |group: &Group| {
+            group.runs()
+                && group
+                    .units
+                    .values()
+                    .any(|spec| !spec.kind.starts_with(GUEST))
+        };
+        let serving = self.groups.iter().filter(move |(_, group)| serves(group));
+        serving.map(|((name, _), _)| name.as_str())
     }
 
     /// The groups that run, and do not stand still.

@@ -233,9 +233,12 @@ pub fn lives_on_the_way() -> u64 {
     Life::OnTheWay.lives()
 }
 
-/// The life with this number, below [`lives`]. `tells`: with its timeline.
+/// The life with this number. Those from [`lives`] on have a guest that migrates. `tells`: with its timeline.
 #[must_use]
 pub fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
+    if let Some(number) = number.checked_sub(lives()) {
+        return super::guests::one_fault(number, guards, tells);
+    }
     let ordinary = Life::Ordinary.lives();
     let (life, number) = match number.checked_sub(ordinary) {
         None => (Life::Ordinary, number),

@@ -69,6 +69,8 @@ pub(super) enum Step {
     },
     /// Whoever asked this has waited long enough.
     AskAgain(u64),
+    /// libvirt on this host takes the next step of a migration.
+    Libvirt(u8),
 }
 
 impl Step {
@@ -92,6 +94,7 @@ impl Step {
             | Self::Obeyed(..)
             | Self::Effect(_)
             | Self::Seat { .. }
+            | Self::Libvirt(_)
             | Self::AskAgain(_) => None,
         }
     }

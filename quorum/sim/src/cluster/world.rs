@@ -100,6 +100,7 @@ pub struct World {
     pub(super) rng: Rng,
     pub(super) chances: Chances,
     pub(super) people: super::people::People,
+    pub(super) guests: super::guests::Guests,
     /// What must hold.
     pub checkers: Checkers,
     /// Faults and transitions, by their names.
@@ -165,6 +166,7 @@ impl World {
             rng,
             chances: Chances::default(),
             people: super::people::People::default(),
+            guests: super::guests::Guests::default(),
             checkers: Checkers::default(),
             counts: BTreeMap::new(),
             timeline: None,
@@ -302,6 +304,7 @@ impl World {
             Step::Found(number, life) if lives(self, number, life) => {
                 let found = self.hosts[&number].monitors.found();
                 self.with(number, |node, now| node.found(now, found));
+                self.repeat_verdicts(number);
             }
             Step::Effect(sent) => self.take_effect(sent),
             Step::Arbiter {
@@ -331,6 +334,7 @@ impl World {
                 self.write(number, slot);
             }
             Step::AskAgain(ticket) => self.ask_again(ticket),
+            Step::Libvirt(number) => self.libvirt_goes_on(number),
             Step::Monitors(..)
             | Step::Found(..)
             | Step::Disk { .. }
@@ -448,6 +452,8 @@ impl World {
         (host.is_rotten, host.is_spoilt) = (false, false);
         if are_busy {
             self.queue.put(tell_at, Step::Found(number, life));
+        } else {
+            self.repeat_verdicts(number);
         }
         for other in self.hosts.keys().copied().collect::<Vec<_>>() {
             if other != number {
@@ -499,6 +505,7 @@ impl World {
     pub(super) fn kill(&mut self, number: u8) {
         self.end(number);
         self.host(number).monitors.die();
+        self.tend_guests();
         Checkers::look_at_groups(self);
     }
 
@@ -563,9 +570,13 @@ impl World {
     pub(super) fn monitors_say(&mut self, number: u8, news: impl IntoIterator<Item = News>) {
         let life = self.hosts[&number].life;
         for news in news {
+            if self.comes_too_early(&news) {
+                continue;
+            }
             self.tell(number, || format!("{news:?}"));
             self.later(Duration::ZERO, Step::Monitors(number, life, news));
         }
+        self.tend_guests();
         Checkers::look_at_groups(self);
     }
 

@@ -34,8 +34,11 @@ mod mount;
 mod opened;
 mod options;
 mod quorum_disk;
+mod reserved;
 mod settings;
 mod users;
+
+pub(super) use reserved::Reserved;
 
 use super::note::{self, Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};

@@ -34,7 +34,14 @@ pub(super) fn of(
         let why = fate
             .why
             .filter(|_| is_wanted && !after.views().cluster.stopped);
-        actions.push(action(&fate.group, None, fate.from, fate.to, why));
+        let mut action = action(&fate.group, None, fate.from, fate.to, why);
+        if let Some(group) = groups
+            .get(&fate.group)
+            .filter(|_| action.action == Act::Move)
+        {
+            action.text.extend(how_it_moves(group));
+        }
+        actions.push(action);
     }
     for group in touched.iter().filter_map(|name| groups.get(name)) {
         let before = database.views().groups.get(&group.name);
@@ -55,6 +62,24 @@ pub(super) fn of(
     }
     actions.sort_by(|one, other| one.group.cmp(&other.group));
     (actions, remarks)
+}
+
+/// What a move does to a group with a guest.
+fn how_it_moves(group: &Group) -> Option<String> {
+    let wanted = || group.resources.values().filter(|one| one.wanted);
+    let guest = wanted().find(|one| one.kind == quorum_core::migration::GUEST)?;
+    if group.live_guest().is_none() || runs_on(group).is_none() {
+        return Some(": its guest shuts down, and boots there".to_owned());
+    }
+    let others = wanted().filter(|one| one.name != guest.name);
+    let others: Vec<&str> = others.map(|one| one.name.as_str()).collect();
+    if others.is_empty() {
+        return Some(", live".to_owned());
+    }
+    Some(format!(
+        ", live; stopped while the guest is copied: {}",
+        others.join(", ")
+    ))
 }
 
 const fn is_to_run(group: &Group) -> bool {

@@ -38,7 +38,7 @@ pub(super) fn check(
         agents: BTreeMap::new(),
     };
     for (name, group) in file.section("groups") {
-        for field in ["after", "apart"] {
+        for field in ["after", "apart", "with"] {
             checks.names(group, &format!("groups/{name}/{field}"), "group", &groups);
         }
     }

@@ -268,7 +268,9 @@ fn planned(value: &Value) -> PlannedValue {
 /// The keys of the groups that change, each after those that it is to wait for. The owner refuses a circle, in any order.
 fn groups_in_order<'a>(wishes: &'a Wishes, database: &Database) -> Vec<&'a str> {
     let waits_for = |name: &str| match wishes.changed.get(&format!("groups/{name}")) {
-        Some(wish) => wish.list(&format!("groups/{name}/after")).to_vec(),
+        Some(wish) => ["after", "with"]
+            .map(|field| wish.list(&format!("groups/{name}/{field}")))
+            .concat(),
         None => {
             let group = database.views().groups.get(name);
             group.map(|group| group.after.clone()).unwrap_or_default()

@@ -107,6 +107,23 @@ pub struct Node {
     /// It was lost so often of late that it gets a group only when no other can.
     #[serde(default)]
     pub avoided: bool,
+    /// What it has for groups, and what they take; only in a cluster in which a group has memory or processors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub room: Option<Room>,
+}
+
+/// The memory and the processors of a node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Room {
+    /// What groups may take, in MiB; 0 if that is not known.
+    pub memory_mib: u64,
+    /// What they take.
+    pub memory_taken_mib: u64,
+    /// The processors that groups may take; 0 if that is not known.
+    pub processors: u64,
+    /// What they take.
+    pub processors_taken: u64,
 }
 
 /// A group.
@@ -200,6 +217,9 @@ pub struct Plan {
     pub what: String,
     /// The groups that would not stay as they are.
     pub groups: Vec<Fate>,
+    /// The other nodes have room for every group of the one that fails; only in a cluster in which a group has memory or processors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub absorbed: Option<bool>,
 }
 
 /// What would become of a group.

@@ -71,7 +71,10 @@ impl Service {
         // Of a group that does not run only what nobody else can tell matters: it may get the rest later.
         let is_new = matches!(verb, Verb::CreateGroup { .. });
         prospects.retain(|one| {
-            one.is_known_there() || self.runs(one.group()) || is_new && one.is_command()
+            one.is_known_there()
+                || self.runs(one.group())
+                || is_new && one.is_command()
+                || one.is_guest()
         });
         let units = units::named_by(verb, views);
         let only = match verb {
@@ -231,8 +234,18 @@ impl Service {
     /// Does the change touch a group that runs, and is no node off that may have what the others lack?
     fn is_final(&self, verb: &Verb) -> bool {
         // Typed again, it changes nothing, and must end as it did the first time.
-        if matches!(verb, Verb::CreateGroup { .. }) {
-            return false;
+        if let Verb::CreateGroup {
+            group, resources, ..
+        } = verb
+        {
+            // A guest that no node could run is refused, so that its definition can be corrected and the command repeated.
+            let is_guest = resources
+                .iter()
+                .all(|one| one.kind != crate::kinds::COMMAND)
+                && resources
+                    .iter()
+                    .any(|one| one.kind == quorum_core::migration::GUEST);
+            return is_guest && !self.node.views().groups.contains_key(group);
         }
         let views = self.node.views();
         let prospects = Prospect::of(verb, views);

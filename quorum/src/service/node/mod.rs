@@ -27,6 +27,7 @@ mod duplicates;
 mod failures;
 mod fitness;
 mod followed;
+mod guests;
 mod held;
 mod hosting;
 mod inquiries;
@@ -63,7 +64,7 @@ pub use check::{Check, Finding};
 pub use disks::DiskNames;
 pub use documents::{
     Changed, Disk, DiskSet, Fate, Group, Hold, Interface, Network, Node as NodeStatus, Plan,
-    Resource, SetDisk, Status,
+    Resource, Room, SetDisk, Status,
 };
 pub use joining::{Admission, JoinRequest, Known, OTHER_CLUSTER, RejoinRequest};
 pub use leaving::{SetAside, forget_if_left, is_out, set_aside};

@@ -306,7 +306,7 @@ impl Supervisor {
 
     /// What runs since before this service was started.
     fn adopt(&mut self, monitor: &str, list: Vec<Status>) {
-        let mut found = Vec::new();
+        let (mut found, mut said) = (Vec::new(), Vec::new());
         for status in list {
             let unit = status.assignment.as_deref().and_then(unit_in);
             let Some(unit) = unit.filter(|_| status.state.is_there()) else {
@@ -341,6 +341,10 @@ impl Supervisor {
                 let within = unknown_spec().start_within;
                 tracked.starting = Some((within, now() + within));
             }
+            // The verdict of a migration's step is what it has said, and it says that only once.
+            if quorum_core::migration::group_of_side(&unit.group).is_some() {
+                said.extend(status.said.map(|text| News::Says(unit.clone(), text)));
+            }
             found.push(Found {
                 unit,
                 spec: unknown_spec(),
@@ -354,6 +358,9 @@ impl Supervisor {
             self.leave_idle();
         } else {
             (self.tell)(Heard::FoundSome(found));
+        }
+        for news in said {
+            (self.tell)(Heard::News(news));
         }
     }
 

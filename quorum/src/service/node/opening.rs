@@ -138,7 +138,7 @@ impl Service {
             belongs,
         };
         let clock = clock();
-        let mut node = Node::new(origin, clock);
+        let mut node = Node::new(origin, clock).with_size(super::guests::size_of_host());
         if seat.without_disk {
             // An operator has said that every other machine is off.
             node.start_alone(clock);

@@ -162,6 +162,10 @@ impl Prospect {
         &self.group
     }
 
+    pub(super) fn is_guest(&self) -> bool {
+        self.kind == quorum_core::migration::GUEST
+    }
+
     pub(super) fn is_command(&self) -> bool {
         self.kind == COMMAND
     }
@@ -207,7 +211,8 @@ impl Prospect {
     }
 
     fn missing(&self, place: Place) -> Option<String> {
-        if self.is_brought {
+        // A guest names what its group brings.
+        if self.is_brought && !self.is_guest() {
             return None;
         }
         if self.kind != COMMAND {

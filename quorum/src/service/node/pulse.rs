@@ -151,7 +151,7 @@ impl Service {
     }
 }
 
-fn memory(meminfo: &str) -> Option<Memory> {
+pub(super) fn memory(meminfo: &str) -> Option<Memory> {
     let bytes = |name: &str| {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
         let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;

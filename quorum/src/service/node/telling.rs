@@ -16,6 +16,9 @@ use std::net::SocketAddr;
 impl Service {
     /// Tells what becomes of a resource on this node, with the operation that has ended so and what it took.
     pub(super) fn tell_of_resource(&mut self, news: &News) {
+        if self.report_migration(news) {
+            return;
+        }
         let name = self.name_of(self.me);
         let Some((unit, mut happening)) = of_resource(news, &name) else {
             return;

@@ -120,6 +120,7 @@ pub(super) fn status(
 fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDocument> {
     let avoided = placement::avoided(node.copy().database(), seen, now.clock);
     let groups = node.views().groups.values();
+    let counts_room = super::guests::counts_room(node);
     let mut nodes: Vec<NodeDocument> = Vec::new();
     for one in node.views().nodes.values().filter(|one| !one.evicted) {
         let there = groups
@@ -142,6 +143,7 @@ fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDoc
             for_ms: how.map_or(0, |how| ms(how.up_for)),
             addresses: one.addresses.clone(),
             avoided: avoided.contains(&one.name),
+            room: counts_room.then(|| super::guests::room(node, seen, one)),
         });
     }
     nodes.sort_by_key(|one| one.number);
@@ -166,6 +168,9 @@ pub(super) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
                 state = "waiting";
                 let run = resources.values_mut().filter(|one| one.state == "online");
                 run.for_each(|one| one.state = state.to_owned());
+            }
+            if state == "online" {
+                why.extend(super::guests::moving(node, group));
             }
             let held_up = report(node, group).and_then(|report| report.why.as_ref());
             if let Some(by) = held_up.filter(|_| state == "stopping") {
@@ -316,6 +321,8 @@ pub(super) fn plan(
     let lease_is_over = ms(times.elsewhere(times.lease) + times.stop(true));
     let seen = node.seen(now.at);
     let forecast = placement::forecast(node.copy().database(), &seen, now.clock, what);
+    let is_absorbed = forecast.fates.iter().all(|fate| fate.to.is_some());
+    let is_of_node = matches!(what, WhatIf::NodeFails(_));
     let fates = forecast.fates.into_iter().map(|fate| Fate {
         after_ms: (fate.is_lost && fate.to.is_some()).then_some(lease_is_over),
         group: fate.group,
@@ -326,6 +333,7 @@ pub(super) fn plan(
     Plan {
         what: text,
         groups: fates.collect(),
+        absorbed: (is_of_node && super::guests::counts_room(node)).then_some(is_absorbed),
     }
 }
 

@@ -65,6 +65,7 @@ pub(in crate::service::node) fn next_loss(set: &DiskSet) -> Option<Plan> {
             "one of the {all} quorum disks fails ({left} still respond, and {needed} are needed)"
         ),
         groups: Vec::new(),
+        absorbed: None,
     })
 }
 

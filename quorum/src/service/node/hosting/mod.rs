@@ -222,7 +222,11 @@ impl Service {
             })
         });
         let groups = fates.collect();
-        Plan { what, groups }
+        Plan {
+            what,
+            groups,
+            absorbed: None,
+        }
     }
 
     pub(super) fn hosted_disks(&self) -> HostedDisks {

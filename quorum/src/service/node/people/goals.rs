@@ -19,6 +19,12 @@ impl Service {
             Goal::Settled(group) | Goal::Moved(group, _) => {
                 let state = self.node.state_of(clock(), group)?;
                 let view = self.node.views().groups.get(group)?;
+                if let (State::Online(_), Some(how)) =
+                    (&state, super::super::guests::moving(&self.node, view))
+                    && (view.migration.is_some() || view.target.is_some())
+                {
+                    return Some(format!("{group}, which {state}{how}"));
+                }
                 let moves = matches!(
                     state,
                     State::Starting(_)
@@ -34,7 +40,7 @@ impl Service {
                 let undecided = view.failed.is_none() && !view.held;
                 let undecided = undecided || view::is_tried(&self.node, view);
                 let fails = matches!(state, State::Failed(_) | State::Lacks(..));
-                let moves = moves || undecided && fails;
+                let moves = moves || undecided && fails || view.migration.is_some();
                 (moves || view.deleting).then(|| format!("{group}, which {state}"))
             }
             Goal::Empty(node) => {

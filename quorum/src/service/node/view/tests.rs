@@ -135,6 +135,7 @@ fn what_hands_its_work_on_and_runs_already_gets_a_warning() {
         groups: BTreeMap::from([("g0".to_owned(), report)]).into(),
         has_freezer: true,
         networks: BTreeMap::new(),
+        size: None,
     };
     let mut node = node();
     node.message(now(), NodeNumber(2), Message::State(state));

@@ -1,0 +1,43 @@
+//! Memory on the command line, and guests as far as they need no libvirt. `.ci/guest-lab` runs real ones.
+
+use crate::world::{World, until};
+
+#[test]
+fn status_and_the_plan_say_whether_the_loss_of_a_node_can_be_absorbed() {
+    let world = World::cluster(&["a", "b"]);
+    let run = |line: &str| world.run("a", &line.split(' ').collect::<Vec<_>>());
+    run("node set a memory=4GiB").done();
+    run("node set b memory=1GiB").done();
+    run("group create big --memory 2GiB -- sleep 1000").done();
+    let room = &run("node show a").done()["nodes"][0]["room"];
+    assert_eq!(room["memory_mib"], 4096);
+    assert_eq!(room["memory_taken_mib"], 2048);
+    run("group move big b").refused(107, "1 GiB of memory free, and 2 GiB needed");
+    assert_eq!(run("plan node-fails a").done()["absorbed"], false);
+    assert_eq!(run("status").code, 36);
+
+    run("node set b memory=2048").done();
+    until("b to have room", || {
+        (run("plan node-fails a").done()["absorbed"] == true).then_some(())
+    });
+}
+
+#[test]
+fn a_guest_that_no_node_could_run_is_refused_and_leaves_no_group() {
+    let world = World::cluster(&["a"]);
+    let (file, image) = (world.file("web.xml"), world.file("missing.img"));
+    let definition = format!(
+        "<domain type='qemu'><name>qctl-test</name><memory>65536</memory>\
+         <devices><disk><source file='{}'/></disk></devices></domain>",
+        image.display()
+    );
+    std::fs::write(&file, definition).unwrap();
+    let create = ["group", "create", "web", "--vm", file.to_str().unwrap()];
+    world.run("a", &create).refused(1, "--fence none");
+    let unfenced = [&create[..], &["--fence", "none"]].concat();
+    world
+        .run("a", &unfenced)
+        .refused(107, "no node could run it");
+    let groups = world.run("a", &["group", "list"]).done();
+    assert_eq!(groups["groups"].as_array().map(Vec::len), Some(0));
+}

@@ -1,0 +1,138 @@
+//! What changes may do to guests, and to groups that migrate.
+
+use super::code;
+use super::judge::{Judge, Judged, refuse};
+use super::moves::{of, send};
+use crate::database::Effect;
+use crate::migration::{GUEST, Stage};
+use crate::views::{Edit, Group, Views};
+
+impl Judge<'_> {
+    /// Sends the group to another node. A guest that may be running is not released: the planner migrates it.
+    pub(super) fn send_gently(&self, edit: &mut Edit<'_>, group: &Group, to: &str) {
+        let present = group.assignment.as_ref();
+        let runs = present.is_some_and(|one| !one.released && !self.seen.is_over(&one.node));
+        if runs && group.failed.is_none() && group.live_guest().is_some() {
+            edit.set(of(group, "target"), to);
+        } else {
+            send(edit, group, to);
+        }
+    }
+
+    /// A move of a group that is on its way already. A move to its own node calls that off.
+    pub(super) fn move_again(&self, group: &Group, to: Option<&str>) -> Option<Judged> {
+        let present = group.assignment.as_ref().filter(|one| !one.released)?;
+        let heads_for = group.copy_on().or(group.target.as_deref())?;
+        let (name, from) = (&group.name, present.node.as_str());
+        let stage = group.migration.as_ref().map(|open| open.stage);
+        let mut edit = self.edit();
+        if to == Some(from) {
+            edit.delete(of(group, "target"));
+            match stage {
+                Some(Stage::Copy) => edit.set(of(group, "migration_stage"), Stage::Cancel.word()),
+                Some(Stage::Check | Stage::Quiet) => {
+                    for field in Group::MIGRATION {
+                        edit.delete(of(group, field));
+                    }
+                }
+                Some(Stage::Cancel | Stage::Resume | Stage::Switched) | None => {}
+            }
+        } else if to.is_some_and(|to| to != heads_for) {
+            group.copy_on()?;
+            let text = format!(
+                "{name} is moving live to {heads_for}: wait for that, or call it off with qctl group move {name} {from}"
+            );
+            return Some(Err(refuse(code::REFUSED, text)));
+        }
+        Some(Ok(edit.into_effects()))
+    }
+
+    /// A group that was moved away from its leader would return at once.
+    pub(super) fn stays_with_leader(&self, group: &Group, to: &str) -> Judged<()> {
+        let leader = group.with.first();
+        let leader = leader.and_then(|name| self.views().groups.get(name));
+        let is_left = |one: &&Group| one.node() == group.node() && one.node() != Some(to);
+        let Some(leader) = leader.filter(is_left) else {
+            return Ok(());
+        };
+        let (name, leader) = (&group.name, &leader.name);
+        let text = format!(
+            "{name} stays with {leader}. To move both: qctl group move {leader} {to}; to part them: qctl group set {name} with="
+        );
+        Err(refuse(code::REFUSED, text))
+    }
+
+    /// Refuses effects that a migration or a node of an earlier version could not follow, and a guest in two groups.
+    pub(super) fn check_guests(&self, effects: &[Effect], after: &Views) -> Judged<()> {
+        for effect in effects {
+            let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
+            let is_set = matches!(effect, Effect::Set(..));
+            match key.names().collect::<Vec<_>>()[..] {
+                [
+                    "groups" | "nodes",
+                    _,
+                    field @ ("memory" | "processors" | "with"),
+                ] if is_set => {
+                    self.all_know(&format!("the setting {field}"))?;
+                }
+                ["groups", _, "resources", _, "files"] => {}
+                ["groups", group, "resources", resource, ref rest @ ..] => {
+                    self.is_at_rest(group)?;
+                    if is_set && matches!(rest, ["kind"] | ["parameters", "name"]) {
+                        self.check_guest(after, group, resource)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_at_rest(&self, name: &str) -> Judged<()> {
+        let group = self.views().groups.get(name);
+        match group.and_then(|group| group.migration.as_ref()) {
+            Some(open) => {
+                let to = &open.to;
+                let text = format!("{name} is moving live to {to}: repeat the command afterwards");
+                Err(refuse(code::REFUSED, text))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check_guest(&self, after: &Views, group: &str, resource: &str) -> Judged<()> {
+        let new = after.groups.get(group);
+        let new = new.and_then(|group| group.resources.get(resource));
+        let Some(new) = new.filter(|new| new.kind == GUEST) else {
+            return Ok(());
+        };
+        self.all_know("guests")?;
+        let Some(guest) = new.parameters.get("name") else {
+            return Ok(());
+        };
+        for other in after.groups.values() {
+            let mut guests = other.resources.values().filter(|one| one.kind == GUEST);
+            let twin = guests.find(|one| {
+                let is_itself = other.name == group && one.name == resource;
+                !is_itself && one.parameters.get("name") == Some(guest)
+            });
+            if twin.is_some() {
+                let other = &other.name;
+                let text = format!("the group {other} has a guest with the name {guest} already");
+                return Err(refuse(code::REFUSED, text));
+            }
+        }
+        Ok(())
+    }
+
+    fn all_know(&self, what: &str) -> Judged<()> {
+        let mut nodes = self.seen.nodes.iter();
+        match nodes.find(|(_, seen)| seen.member && seen.predates_guests) {
+            Some((node, _)) => {
+                let text = format!("the qctl on {node} does not know {what}: upgrade it first");
+                Err(refuse(code::REFUSED, text))
+            }
+            None => Ok(()),
+        }
+    }
+}

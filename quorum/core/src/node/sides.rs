@@ -1,0 +1,111 @@
+//! The two sides of a migration, as groups that a node runs and reports.
+
+use super::named::spec;
+use crate::SharedMap;
+use crate::migration::{self, GUEST, Stage, Step, StepSeen, Verdict};
+use crate::resource::{Assigned, Checks, Report, Restart, Spec, State};
+use crate::views::{Group, Node, Views};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A step that dies is always started again, because the migration ends only with its verdict.
+const RESTART: Restart = Restart {
+    times: u32::MAX,
+    within: Duration::from_mins(1),
+    moves_group: false,
+};
+/// A step that reports no progress for this long is started again.
+const SILENT_MAX: Duration = Duration::from_mins(2);
+/// A step that has its verdict has nothing to check.
+const CHECKS: Checks = Checks {
+    quick: Duration::from_hours(1),
+    thorough: Duration::from_hours(1),
+};
+
+/// The names of a group's sides, each with what this node runs of it. A group that is gone has none.
+pub(super) fn of(views: &Views, name: &str, own: &Node) -> [(String, Option<Assigned>); 2] {
+    let group = views.groups.get(name);
+    let stage = group.and_then(|group| Some((group, group.migration.as_ref()?)));
+    let source = stage.filter(|(group, _)| group.node() == Some(&own.name));
+    let source = source.and_then(|(group, open)| side(views, group, open.stage.steps()));
+    let target = stage.filter(|(_, open)| open.to == own.name && open.stage != Stage::Resume);
+    let target = target.and_then(|(group, _)| side(views, group, &[Step::Receive]));
+    [
+        (migration::source_side(name), source),
+        (migration::target_side(name), target),
+    ]
+}
+
+fn side(views: &Views, group: &Group, steps: &[Step]) -> Option<Assigned> {
+    let (open, guest) = (group.migration.as_ref()?, group.live_guest()?);
+    let mut parameters = guest.parameters.clone();
+    let mut put = |name: &str, value| parameters.insert(name.to_owned(), value);
+    // The parameters of the target must stay as they are at the switch: a change would restart its step, and end the copy.
+    if steps != [Step::Receive] {
+        let address = views.nodes.get(&open.to).and_then(|node| node.ips().next());
+        let address = address.map_or_else(|| open.to.clone(), |ip| ip.to_string());
+        put(migration::ADDRESS, address);
+        put(migration::TARGET, open.to.clone());
+        put(
+            migration::ASSIGNMENT,
+            group.assignment.as_ref()?.at.to_string(),
+        );
+    }
+    let resources = steps.iter().map(|step| {
+        let spec = Spec {
+            kind: format!("{GUEST}:{}", step.name()),
+            parameters: parameters.clone(),
+            restart: RESTART,
+            start_within: SILENT_MAX,
+            stop_within: Duration::from_secs(5),
+            checks: CHECKS,
+            own_monitor: false,
+            cleared: None,
+            ..spec(guest)
+        };
+        (step.name().to_owned(), spec)
+    });
+    let resources: BTreeMap<String, Spec> = resources.collect();
+    (!resources.is_empty()).then_some(Assigned {
+        assignment: open.since,
+        released: false,
+        held: false,
+        resources,
+    })
+}
+
+/// What a migration changes in the group itself, on the node that is named for it.
+pub(super) fn adjust(group: &Group, assigned: &mut Assigned) {
+    let stage = group.migration.as_ref().map(|open| open.stage);
+    if stage.is_some_and(|stage| stage == Stage::Quiet || stage.has_begun()) {
+        assigned.resources.retain(|_, spec| spec.kind == GUEST);
+    }
+    // A guest that is missing now may have left, so nothing is started.
+    assigned.held |= stage.is_some_and(Stage::has_begun);
+    if let Some(since) = group.continues {
+        let guests = assigned.resources.values_mut();
+        for guest in guests.filter(|spec| spec.kind == GUEST) {
+            let name = migration::CONTINUES.to_owned();
+            guest.parameters.insert(name, since.to_string());
+        }
+    }
+}
+
+/// The verdicts in the report of a side of this group. `all` are the reports that came with it.
+pub(super) fn verdicts<'a>(
+    group: &str,
+    side: &'a Report,
+    all: &SharedMap<String, Report>,
+) -> impl Iterator<Item = StepSeen> + use<'a> {
+    let is_alone = all.get(group).is_none_or(|own| own.resources.len() <= 1);
+    let done = side.resources.iter();
+    let done = done.filter(|(_, state)| **state == State::Online);
+    done.filter_map(move |(name, _)| {
+        Some(StepSeen {
+            migration: side.assignment,
+            step: Step::of(name)?,
+            verdict: Verdict::of(side.said.get(name)?)?,
+            is_alone,
+        })
+    })
+}

@@ -1,0 +1,222 @@
+//! The records of a live migration: see [`crate::migration`] for its stages.
+
+use super::Order;
+use super::board::{Board, Draft, MOMENTS_MAX};
+use super::group::Cause;
+use crate::migration::{Migration, Stage, Step, StepSeen, Verdict};
+use crate::views::{Assignment, Failure, Group, Node, one_line};
+use std::time::Duration;
+
+/// A node takes part in at most this many migrations at a time, because they share its network.
+const AT_ONCE: usize = 2;
+/// Checks that have no result after this time end the migration.
+const CHECKS_MAX: Duration = Duration::from_mins(2);
+/// After a failed migration the cluster does not choose that target for this long. An operator may.
+const AVOIDED_FOR: Duration = Duration::from_mins(10);
+
+impl Draft<'_> {
+    /// Sends the group to that node: live if it has a guest that can, and otherwise by a stop and a start.
+    pub(super) fn send(&mut self, group: &Group, present: &Assignment, to: &str) {
+        let stops = group.live_guest().is_none();
+        if stops {
+            self.set("released", true);
+        }
+        self.set("target", to);
+        if stops {
+            self.set("back", present.node.as_str());
+        }
+    }
+}
+
+impl<'a> Board<'a> {
+    /// Whether a migration of this group to that node has failed lately.
+    pub(super) fn has_stayed_away(&self, group: &Group, node: &Node) -> bool {
+        let mut there = group.stayed.iter().filter(|one| one.node == node.name);
+        there.any(|one| self.is_recent(one.at_ms, AVOIDED_FOR))
+    }
+
+    /// The best node to which its guest could migrate.
+    pub(super) fn live_choice(&self, group: &Group) -> Option<&'a Node> {
+        group.live_guest()?;
+        self.choices(group).into_iter().find(|node| {
+            let is_bad = self.has_failed_on(group, node) || self.has_stayed_away(group, node);
+            group.node() != Some(&node.name) && !is_bad
+        })
+    }
+
+    /// Opens a migration as soon as the guest is online and both nodes have time for one.
+    pub(super) fn open(&self, group: &Group, present: &Assignment, to: &str) -> Option<Order> {
+        let (name, from) = (&group.name, present.node.as_str());
+        let is_busy = |node: &str| self.load(node).migrations >= AT_ONCE;
+        if group.migration.is_some() || !self.is_online(group, present) {
+            return None;
+        }
+        if is_busy(from) || is_busy(to) {
+            return None;
+        }
+        let mut draft = Draft::group(self, group, "migration");
+        draft.set("migration", self.next.to_string());
+        draft.set("migration_of", present.at.to_string());
+        draft.set("migration_to", to);
+        draft.set("migration_stage", Stage::Check.word());
+        let now = i64::try_from(self.clock.wall_ms).unwrap_or(i64::MAX);
+        draft.set("migration_ms", now);
+        draft.order(format!("{name} is to move live from {from} to {to}"))
+    }
+
+    /// Somebody has sent the group there, and it has not been released.
+    pub(super) fn send_live(&self, group: &Group, present: &Assignment, to: &str) -> Option<Order> {
+        if group.live_guest().is_none() {
+            let reason = format!("{} cannot move live, and is released", group.name);
+            return self.release(group, "placement", reason);
+        }
+        match self.target_obstacle(group, to) {
+            Some(why) if group.migration.is_none() => self.stay(group, present, to, &why),
+            Some(_) | None => self.open(group, present, to),
+        }
+    }
+
+    fn target_obstacle(&self, group: &Group, to: &str) -> Option<String> {
+        let Some(node) = self.views.nodes.get(to) else {
+            return Some(format!("there is no node {to}"));
+        };
+        self.obstacle(group, node).map(|why| format!("{to} {why}"))
+    }
+
+    fn verdict(&self, group: &Group, migration: &Migration, step: Step) -> Option<&'a StepSeen> {
+        let mut steps = self.seen.groups.get(&group.name)?.steps.iter();
+        steps.find(|seen| seen.migration == migration.since && seen.step == step)
+    }
+
+    /// The next record of this migration, if one is due. Its present node is a member.
+    pub(super) fn migrate(
+        &self,
+        group: &Group,
+        present: &Assignment,
+        migration: &Migration,
+    ) -> Option<Order> {
+        let to = migration.to.as_str();
+        match migration.stage {
+            Stage::Check | Stage::Quiet => self.prepare(group, present, migration),
+            Stage::Copy | Stage::Cancel => self.decide(group, present, migration),
+            Stage::Resume => {
+                self.verdict(group, migration, Step::Resume)?;
+                let why = group.stayed_why.as_deref().unwrap_or("the copy failed");
+                self.stay(group, present, to, why)
+            }
+            Stage::Switched => {
+                let failed = self.seen.groups.get(&group.name)?.failed.as_ref();
+                let has_failed = failed.is_some_and(|failed| failed.assignment == present.at);
+                if !self.is_online(group, present) && !has_failed {
+                    return None;
+                }
+                let mut draft = Draft::group(self, group, "migration");
+                draft.clear(Group::MIGRATION);
+                draft.order(format!("the migration of {} to {to} is over", group.name))
+            }
+        }
+    }
+
+    /// The source has begun nothing, so the migration can end without its verdict.
+    fn prepare(&self, group: &Group, present: &Assignment, migration: &Migration) -> Option<Order> {
+        let (name, to) = (&group.name, migration.to.as_str());
+        // A new owner has yet to hear a target that is well.
+        let is_known = self.seen.is_member(to) || self.seen.is_over(to);
+        if let Some(why) = self.target_obstacle(group, to).filter(|_| is_known) {
+            return self.stay(group, present, to, &why);
+        }
+        let source = self.verdict(group, migration, migration.stage.steps()[0]);
+        let target = self.verdict(group, migration, Step::Receive);
+        for (node, seen) in [(to, target), (&present.node, source)] {
+            if let Some(Verdict::Refused(why)) = seen.map(|seen| &seen.verdict) {
+                return self.stay(group, present, to, &format!("{why} (checked on {node})"));
+            }
+        }
+        let is_checking = migration.stage == Stage::Check;
+        let is_ready = |seen: &&StepSeen| seen.verdict == Verdict::Ready;
+        let Some((source, _)) = source.filter(is_ready).zip(target.filter(is_ready)) else {
+            let is_late = is_checking && !self.is_recent(migration.at_ms, CHECKS_MAX);
+            let why = "the checks before the move did not finish";
+            return is_late.then(|| self.stay(group, present, to, why))?;
+        };
+        let has_others = group.resources.values().filter(|one| one.wanted).count() > 1;
+        let (stage, reason) = if source.is_alone && !(is_checking && has_others) {
+            (Stage::Copy, format!("{name} is being copied to {to}"))
+        } else {
+            let reason = format!("the other resources of {name} stop until its guest has moved");
+            (Stage::Quiet, reason)
+        };
+        let mut draft = Draft::group(self, group, "migration");
+        draft.set("migration_stage", stage.word());
+        draft.order(reason)
+    }
+
+    /// The source may have begun. A lost target only makes it abort: the guest may have left already.
+    fn decide(&self, group: &Group, present: &Assignment, migration: &Migration) -> Option<Order> {
+        let (name, from, to) = (&group.name, &present.node, migration.to.as_str());
+        let mut draft = Draft::group(self, group, "migration");
+        let Some(seen) = self.verdict(group, migration, Step::Send) else {
+            let node = self.views.nodes.get(to);
+            if !self.seen.is_over(to) && node.is_some_and(|node| !node.leaving && !node.evicted) {
+                return None;
+            }
+            draft.set("migration_stage", Stage::Cancel.word());
+            return draft.order(format!("{to} is gone: the migration of {name} is aborted"));
+        };
+        match &seen.verdict {
+            Verdict::Left => self.switch(group, present, migration),
+            Verdict::Stands(why) => {
+                draft.set("migration_stage", Stage::Resume.word());
+                draft.set("stayed_why", one_line(why).as_str());
+                draft.order(format!("{name} stays on {from}, and is resumed there"))
+            }
+            Verdict::Runs(why) | Verdict::Refused(why) => self.stay(group, present, to, why),
+            Verdict::Lost => self.stay(group, present, to, "the guest ended during the migration"),
+            Verdict::Ready => None,
+        }
+    }
+
+    /// The point of no return.
+    fn switch(&self, group: &Group, present: &Assignment, migration: &Migration) -> Option<Order> {
+        let (name, from, to) = (&group.name, present.node.as_str(), migration.to.as_str());
+        let cause = if group.target.is_some() {
+            Cause::Sent
+        } else {
+            Cause::Chosen
+        };
+        let mut draft = Draft::group(self, group, "migration");
+        self.name_node(&mut draft, group, to, cause);
+        draft.set("back", from);
+        draft.set("migration_of", self.next.to_string());
+        draft.set("migration_stage", Stage::Switched.word());
+        draft.set("continues", migration.since.to_string());
+        draft.set("continues_in", self.next.to_string());
+        draft.clear(&["stayed_why"]);
+        draft.order(format!("{name} has left {from}, and continues on {to}"))
+    }
+
+    fn stay(&self, group: &Group, present: &Assignment, to: &str, why: &str) -> Option<Order> {
+        let why = one_line(why);
+        let now = Failure {
+            at_ms: self.clock.wall_ms,
+            node: to.to_owned(),
+        };
+        let others = group.stayed.iter().filter(|one| one.node != to);
+        let others = others.filter(|one| self.is_recent(one.at_ms, AVOIDED_FOR));
+        let all = others.take(MOMENTS_MAX).chain([&now]);
+        let mut draft = Draft::group(self, group, "migration");
+        draft.clear(Group::MIGRATION);
+        draft.clear(&["target"]);
+        draft.set("stayed", all.map(ToString::to_string).collect::<Vec<_>>());
+        draft.set("stayed_why", why.as_str());
+        draft.order(format!("{} stays on {}: {why}", group.name, present.node))
+    }
+
+    /// Whether its guest is on its way to another node, or waits for its turn.
+    pub(super) fn is_to_migrate(&self, group: &Group) -> bool {
+        let node = group.node().and_then(|node| self.views.nodes.get(node));
+        let is_drained = node.is_some_and(|node| node.leaving || node.paused && !node.keeps);
+        let is_sent = group.target.is_some() || is_drained && self.live_choice(group).is_some();
+        group.copy_on().is_some() || is_sent && !group.held && group.failed.is_none()
+    }
+}

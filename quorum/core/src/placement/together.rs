@@ -1,0 +1,51 @@
+//! `with`: a group joins the group that it names, and follows it.
+//!
+//! Like `apart` it is a preference. A group that cannot run beside its leader runs elsewhere.
+
+use super::Order;
+use super::board::{Board, Draft};
+use super::room::takes_room;
+use crate::views::{Assignment, Group, Named, Node};
+
+impl<'a> Board<'a> {
+    /// The groups that it names, and those that name it.
+    fn partners(&self, group: &Group) -> Vec<&'a Group> {
+        let named = Named::With(group.name.clone());
+        let own = group.with.iter().map(String::as_str);
+        let names = own.chain(self.views.index.naming(&named));
+        let partners = names.filter_map(|name| self.views.groups.get(name));
+        partners.filter(|other| self.should_run(other)).collect()
+    }
+
+    /// How many of its partners would be elsewhere, and whether those would find no room on this node.
+    pub(super) fn separation(&self, group: &Group, node: &Node) -> (usize, bool) {
+        let mut away = self.partners(group);
+        away.retain(|other| self.heads_for(other) != Some(&node.name));
+        let coming = away.iter().filter(|other| !takes_room(other, &node.name));
+        let need = coming.fold(group.size, |sum, other| sum.plus(other.size));
+        let is_cramped = !away.is_empty() && self.lack(group, need, node).is_some();
+        (away.len(), is_cramped)
+    }
+
+    /// The node of its leader, if the group can run there.
+    pub(super) fn leaders_node(&self, group: &Group) -> Option<&'a Node> {
+        let leader = self.views.groups.get(group.with.first()?)?;
+        let there = leader.assignment.as_ref().filter(|one| !one.released)?;
+        let is_settled = leader.migration.is_none() && leader.target.is_none();
+        let node = self.able(group, &there.node)?;
+        let is_good = !self.has_failed_on(group, node) && !self.has_stayed_away(group, node);
+        (is_settled && is_good && self.is_online(leader, there)).then_some(node)
+    }
+
+    /// The order that sends it after its leader, if one is due.
+    pub(super) fn follow(&self, group: &Group, present: &Assignment) -> Option<Order> {
+        let to = self.leaders_node(group)?;
+        if to.name == present.node || !self.is_online(group, present) {
+            return None;
+        }
+        let mut draft = Draft::group(self, group, "placement");
+        draft.send(group, present, &to.name);
+        let (name, leader) = (&group.name, group.with.first()?);
+        draft.order(format!("{name} follows {leader} to {}", to.name))
+    }
+}

@@ -1,0 +1,179 @@
+//! libvirt and QEMU: a migration takes one phase at a time, and may fail between any two.
+
+use crate::cluster::World;
+use crate::cluster::step::Step;
+use quorum_core::resource::Unit;
+use std::time::Duration;
+
+/// From one phase to the next.
+const PHASE: Duration = Duration::from_millis(30);
+/// A migration that makes no progress fails after this many phases: that is the keepalive of `virsh`.
+const STALLS_MAX: u32 = 260;
+
+/// A process of the guest.
+pub(super) struct Qemu {
+    pub(super) is_paused: bool,
+    pub(super) is_frozen: bool,
+    /// It is a copy that is not complete.
+    pub(super) is_incoming: bool,
+    /// Which state of the guest's memory it has.
+    pub(super) memory: u64,
+}
+
+impl Qemu {
+    pub(super) const fn runs(&self) -> bool {
+        !self.is_paused && !self.is_frozen
+    }
+}
+
+/// How far a migration is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Phase {
+    Begun,
+    /// The target has a process, and the source runs.
+    Copying,
+    /// The source is paused.
+    Paused,
+    /// The target has the complete copy, and libvirt on the source does not know yet.
+    Taken,
+}
+
+/// A migration that libvirt has not ended.
+pub(super) struct Transfer {
+    pub(super) from: u8,
+    to: u8,
+    /// The worker whose `virsh` leads it.
+    worker: Unit,
+    pub(super) phase: Phase,
+    /// The connection between the two has broken.
+    pub(super) is_broken: bool,
+    stalls: u32,
+}
+
+impl World {
+    pub(super) fn begin_transfer(&mut self, from: u8, to: u8, worker: Unit) {
+        self.count("migration begins");
+        self.guests.note(from, "begins to copy");
+        self.guests.transfers.push(Transfer {
+            from,
+            to,
+            worker,
+            phase: Phase::Begun,
+            is_broken: false,
+            stalls: 0,
+        });
+        self.later(PHASE, Step::Libvirt(from));
+    }
+
+    /// libvirt on this host takes the next step of its migration.
+    pub(in crate::cluster) fn libvirt_goes_on(&mut self, from: u8) {
+        let Some(index) = self
+            .guests
+            .transfers
+            .iter()
+            .position(|one| one.from == from)
+        else {
+            return;
+        };
+        let mut transfer = self.guests.transfers.remove(index);
+        if self.now < self.guests.silent_until || self.advance(&mut transfer) {
+            self.guests.transfers.push(transfer);
+            self.later(PHASE, Step::Libvirt(from));
+        }
+        self.tend_guests();
+    }
+
+    /// False when libvirt has ended the migration.
+    fn advance(&mut self, transfer: &mut Transfer) -> bool {
+        let (from, to, phase) = (transfer.from, transfer.to, transfer.phase);
+        let virsh = self.hosts[&from].monitors.is_frozen(&transfer.worker);
+        let is_reached = self.network.passes(from, to) && self.network.passes(to, from);
+        let is_on = self.hosts[&to].node.is_some();
+        let guests = &mut self.guests;
+        let site = guests.site(from);
+        let is_led = site.sending.contains(&transfer.worker);
+        let is_aborted = site.cancelled == Some(transfer.worker.assignment) && phase < Phase::Taken;
+        let source = site.qemu.as_ref().map(|qemu| (qemu.is_frozen, qemu.memory));
+        let copy = guests.site(to).qemu.as_ref().map(|qemu| qemu.is_frozen);
+        let has_copy = match phase {
+            Phase::Begun => copy.is_none() && is_on,
+            Phase::Copying | Phase::Paused => copy.is_some(),
+            // The reply of the target is on its way, whatever has become of the copy since.
+            Phase::Taken => true,
+        };
+        let fails = transfer.is_broken
+            || is_aborted
+            || !is_led
+            || !has_copy
+            || transfer.stalls > STALLS_MAX;
+        let Some((is_frozen, memory)) = source.filter(|_| !fails) else {
+            self.fail_transfer(transfer, is_led);
+            return false;
+        };
+        if is_frozen || virsh == Some(true) || copy == Some(true) || !is_reached {
+            transfer.stalls += 1;
+            return true;
+        }
+        if guests.holds_at == Some(phase) {
+            return true;
+        }
+        match phase {
+            Phase::Begun => {
+                guests.site(to).qemu = Some(Qemu {
+                    is_paused: true,
+                    is_frozen: false,
+                    is_incoming: true,
+                    memory: 0,
+                });
+                transfer.phase = Phase::Copying;
+            }
+            Phase::Copying => {
+                guests.note(from, "the guest pauses");
+                guests
+                    .site(from)
+                    .qemu
+                    .iter_mut()
+                    .for_each(|qemu| qemu.is_paused = true);
+                transfer.phase = Phase::Paused;
+            }
+            Phase::Paused => {
+                guests.note(to, "the copy is complete");
+                if let Some(copy) = guests
+                    .site(to)
+                    .qemu
+                    .as_mut()
+                    .filter(|copy| copy.is_incoming)
+                {
+                    (copy.is_incoming, copy.memory) = (false, memory);
+                }
+                transfer.phase = Phase::Taken;
+            }
+            Phase::Taken => {
+                guests.note(from, "libvirt ends the guest");
+                let site = guests.site(from);
+                (site.qemu, site.has_left) = (None, true);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// A complete copy stays on the target, and that is what makes a resumed source dangerous.
+    fn fail_transfer(&mut self, transfer: &Transfer, is_led: bool) {
+        self.count("migration fails");
+        let guests = &mut self.guests;
+        guests.note(transfer.from, "the migration fails");
+        guests
+            .site(transfer.to)
+            .qemu
+            .take_if(|copy| copy.is_incoming);
+        let resumes = is_led && !guests.leaves_paused;
+        let source = guests.site(transfer.from).qemu.as_mut();
+        if let Some(source) =
+            source.filter(|source| source.is_paused && resumes && transfer.phase >= Phase::Paused)
+        {
+            source.is_paused = false;
+            guests.note(transfer.from, "libvirt resumes the guest");
+        }
+    }
+}

@@ -1,0 +1,338 @@
+//! Three nodes and a guest that somebody moves: one fault at every moment of that, and many faults at random.
+
+use super::GROUP;
+use crate::clock::Clock;
+use crate::cluster::World;
+use crate::cluster::checkers::Checkers;
+use crate::cluster::first::node_name;
+use crate::cluster::plan::{Report, mend, recovers};
+use crate::cluster::world::Fault;
+use crate::rng::Rng;
+use quorum_core::arbitration::Mode;
+use quorum_core::change::{NewResource, Setting, Verb};
+use quorum_core::migration::{GUEST, group_of_side};
+use quorum_core::node::Guards;
+use quorum_core::resource::News;
+use quorum_core::times::{ClusterTimes, Profile};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// Source and target, and whether the group has a second resource. The first node owns the quorum disk.
+const MOVES: [(u8, u8, bool); 3] = [(1, 2, false), (2, 1, false), (2, 3, true)];
+/// A migration without a fault is over after this time.
+const MIGRATION: Duration = Duration::from_millis(500);
+const LATE: Duration = Duration::from_secs(2);
+/// The keepalive of `virsh`, and the time after which the source restarts libvirt.
+const MISSING: Duration = Duration::from_secs(18);
+
+/// What a fault may cost.
+#[derive(Clone, Copy)]
+enum Price {
+    /// The guest keeps its memory, and stands still for at most a migration longer than this.
+    Pause(Duration),
+    /// It may boot again, and is away for at most a failover.
+    Failover,
+    /// The same, after the fault has been mended.
+    Outage,
+}
+
+const NOTHING: Price = Price::Pause(Duration::ZERO);
+
+const FAULTS: &[(&str, Price, Fault)] = &[
+    ("fault: host dies", Price::Failover, |world| world.kill(1)),
+    ("fault: host dies", Price::Failover, |world| world.kill(2)),
+    ("fault: host dies", Price::Failover, |world| world.kill(3)),
+    ("fault: host reboots", Price::Outage, |world| {
+        reboot(world, 1);
+    }),
+    ("fault: host reboots", Price::Outage, |world| {
+        reboot(world, 2);
+    }),
+    ("fault: host reboots", Price::Outage, |world| {
+        reboot(world, 3);
+    }),
+    ("fault: service restarts", Price::Outage, |world| {
+        restart(world, 1);
+    }),
+    ("fault: service restarts", Price::Pause(LATE), |world| {
+        restart(world, 2);
+    }),
+    ("fault: service restarts", Price::Pause(LATE), |world| {
+        restart(world, 3);
+    }),
+    ("fault: long stall", Price::Outage, |world| {
+        world.stall(1, world.times.lease * 2);
+    }),
+    ("fault: long stall", Price::Outage, |world| {
+        world.stall(2, world.times.lease * 2);
+    }),
+    ("fault: long stall", Price::Outage, |world| {
+        world.stall(3, world.times.lease * 2);
+    }),
+    ("fault: link cut", Price::Outage, |world| {
+        world.cut_between(1, 2);
+    }),
+    ("fault: link cut", Price::Outage, |world| {
+        world.cut_between(1, 3);
+    }),
+    ("fault: link cut", Price::Outage, |world| {
+        world.cut_between(2, 3);
+    }),
+    ("fault: silent disk", Price::Outage, |world| {
+        world.silent.extend([1, 2, 3]);
+    }),
+    ("fault: the migration breaks", NOTHING, |world| {
+        world.break_migration(false);
+    }),
+    ("fault: the migration breaks", NOTHING, |world| {
+        world.break_migration(true);
+    }),
+    ("fault: libvirt answers late", Price::Pause(LATE), |world| {
+        world.guests.silent_until = world.now + LATE;
+    }),
+    (
+        "fault: libvirt does not answer",
+        Price::Pause(MISSING),
+        |world| {
+            world.guests.silent_until = world.now + MISSING;
+            world.break_migration(true);
+        },
+    ),
+    ("fault: a worker of the source dies", NOTHING, |world| {
+        end_workers(world, "+out");
+    }),
+    (
+        "fault: a worker of the target dies",
+        Price::Failover,
+        |world| end_workers(world, "+in"),
+    ),
+    ("fault: QEMU dies", Price::Failover, |world| {
+        end_qemu(world, 1);
+    }),
+    ("fault: QEMU dies", Price::Failover, |world| {
+        end_qemu(world, 2);
+    }),
+    ("fault: QEMU dies", Price::Failover, |world| {
+        end_qemu(world, 3);
+    }),
+    ("fault: the move is called off", NOTHING, |world| {
+        let node = world.truth.database.views().groups.get(GROUP);
+        let to = node.and_then(|group| group.node()).map(str::to_owned);
+        world.move_guest(to);
+    }),
+    ("fault: the group is restarted", Price::Failover, |world| {
+        world.ask_anywhere(Verb::RestartGroup {
+            group: GROUP.into(),
+        });
+    }),
+];
+
+fn reboot(world: &mut World, number: u8) {
+    world.kill(number);
+    world.start_again(number);
+}
+
+fn restart(world: &mut World, number: u8) {
+    world.end(number);
+    world.start_again(number);
+}
+
+fn end_workers(world: &mut World, side: &str) {
+    for number in 1..=3 {
+        for (unit, _) in world.hosts[&number].monitors.at_work() {
+            if group_of_side(&unit.group).is_some() && unit.group.ends_with(side) {
+                world.host(number).monitors.forget(&unit);
+                world.monitors_say(number, [News::Failed(unit, "it has ended".into())]);
+            }
+        }
+    }
+}
+
+fn end_qemu(world: &mut World, number: u8) {
+    world.guests.site(number).qemu = None;
+    world.tend_guests();
+}
+
+impl World {
+    /// Three nodes, and a guest that runs on this one.
+    pub(super) fn with_guest(
+        on: u8,
+        has_other: bool,
+        seed: u64,
+        guards: Guards,
+        tells: bool,
+    ) -> Self {
+        let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
+        let mut world = Self::new(
+            Mode::Persistent,
+            times,
+            &[Clock::default(); 3],
+            3,
+            &[],
+            seed,
+        );
+        (world.guards, world.guests.is_there) = (guards, true);
+        world.timeline = tells.then(Vec::new);
+        (1..=3).for_each(|number| world.start_again(number));
+        world.run(Duration::from_secs(4));
+        let resource = |name: &str| NewResource {
+            name: name.into(),
+            kind: name.into(),
+            settings: Vec::new(),
+        };
+        let other = has_other.then(|| resource("command"));
+        world.ask_anywhere(Verb::CreateGroup {
+            group: GROUP.into(),
+            settings: vec![
+                Setting::new("prefer", node_name(on)),
+                Setting::new("moves_max", "60"),
+            ],
+            resources: other.into_iter().chain([resource(GUEST)]).collect(),
+        });
+        world.run(Duration::from_millis(300));
+        world
+    }
+
+    pub(super) fn ask_anywhere(&mut self, verb: Verb) -> Option<u64> {
+        let on = (1..=3).find(|one| self.hosts[one].is_awake())?;
+        self.ask_for(on, verb)
+    }
+
+    pub(super) fn move_guest(&mut self, to: Option<String>) -> Option<u64> {
+        let group = GROUP.into();
+        self.ask_anywhere(Verb::MoveGroup { group, to })
+    }
+
+    pub(super) fn cut_between(&mut self, one: u8, other: u8) {
+        self.network.cut(one, other);
+        self.network.cut(other, one);
+        self.relink_soon(one, other);
+    }
+
+    pub(super) fn break_migration(&mut self, leaves_paused: bool) {
+        self.guests.leaves_paused = leaves_paused;
+        self.guests
+            .transfers
+            .iter_mut()
+            .for_each(|one| one.is_broken = true);
+    }
+
+    /// When everything is healed the guest runs where the log says, and nothing else of it is left.
+    fn finish_with_guest(&mut self) {
+        mend(self);
+        let unfinished = |world: &Self| {
+            let group = world.truth.database.views().groups.get(GROUP)?;
+            let runs = world.guests.running().into_iter().map(node_name);
+            let sites = world.guests.sites.values();
+            let processes = sites.filter(|site| site.qemu.is_some()).count();
+            let is_there = runs.eq(group.node().map(str::to_owned)) && processes == 1;
+            let migration = &group.migration;
+            (!is_there || migration.is_some() || group.target.is_some())
+                .then(|| format!("the guest is not at rest after everything was healed: {processes} processes, {migration:?}"))
+        };
+        for _ in 0..200 {
+            if self.is_broken()
+                || unfinished(self).is_none() && recovers(self) && unfinished(self).is_none()
+            {
+                break;
+            }
+            self.run(Duration::from_millis(250));
+        }
+        if let Some(violation) = unfinished(self).filter(|_| !self.is_broken()) {
+            self.checkers.blame(self.now, violation);
+        }
+        if !self.is_broken() {
+            Checkers::finish(self);
+        }
+    }
+}
+
+/// So many things happen during each of the moves.
+fn moments() -> [u64; MOVES.len()] {
+    static MOMENTS: OnceLock<[u64; MOVES.len()]> = OnceLock::new();
+    *MOMENTS.get_or_init(|| {
+        MOVES.map(|(from, to, has_other)| {
+            let mut world = World::with_guest(from, has_other, 1, Guards::default(), false);
+            let before = world.moment;
+            world.move_guest(Some(node_name(to)));
+            world.run(MIGRATION);
+            assert_eq!(
+                world.guests.running(),
+                [to],
+                "without a fault the guest moves"
+            );
+            world.moment - before
+        })
+    })
+}
+
+/// So many lives have a guest. Their numbers follow those of [`lives`](crate::cluster::lives).
+#[must_use]
+pub fn lives_with_guests() -> u64 {
+    moments().iter().sum::<u64>() * FAULTS.len() as u64
+}
+
+/// The life with this number, below [`lives_with_guests`].
+pub(in crate::cluster) fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
+    let count = FAULTS.len() as u64;
+    let (name, price, fault) = FAULTS[usize::try_from(number % count).unwrap_or(0)];
+    let (mut moment, mut which) = (number / count, 0);
+    while which + 1 < MOVES.len() && moment >= moments()[which] {
+        moment -= moments()[which];
+        which += 1;
+    }
+    let (from, to, has_other) = MOVES[which];
+    let mut world = World::with_guest(from, has_other, 1, guards, tells);
+    world.fault = Some((world.moment + moment + 1, fault));
+    world.count(name);
+    world.move_guest(Some(node_name(to)));
+    let times = world.times;
+    let lasts = MIGRATION + times.lease * 2;
+    world.run(lasts);
+    world.finish_with_guest();
+    // The owner is lost, another node takes the disk, and the last lease ends.
+    let failover = times.turn() + times.elsewhere(times.lease) + times.stop(true);
+    let (boots, most) = match price {
+        Price::Pause(pause) => (1, pause + MIGRATION),
+        Price::Failover => (2, failover),
+        Price::Outage => (2, lasts + failover),
+    };
+    let (down, booted) = (world.guests.longest_down, world.guests.boots);
+    if !world.is_broken() && (down > most || booted > boots) {
+        let violation = format!(
+            "the guest was away for {down:?} of {most:?}, and booted {booted} of {boots} times"
+        );
+        world.checkers.blame(world.now, violation);
+    }
+    Report::of(world)
+}
+
+/// A guest that is moved again and again while those faults come at random, from one seed.
+#[must_use]
+pub fn run_with_guests(seed: u64, guards: Guards, tells: bool) -> Report {
+    let mut rng = Rng(seed);
+    let mut world = World::with_guest(1, seed.is_multiple_of(2), rng.draw(), guards, tells);
+    for _ in 0..30 {
+        world.move_guest(None);
+        for _ in 0..rng.below(3) {
+            world.run(Duration::from_millis(rng.below(300)));
+            let which = usize::try_from(rng.below(FAULTS.len() as u64)).unwrap_or(0);
+            let (name, _, fault) = FAULTS[which];
+            world.count(name);
+            fault(&mut world);
+        }
+        world.run(Duration::from_millis(rng.below(5000)));
+        if world.is_broken() {
+            return Report::of(world);
+        }
+        mend(&mut world);
+        world.run(Duration::from_millis(rng.below(3000)));
+    }
+    mend(&mut world);
+    world.run(MISSING);
+    world.ask_anywhere(Verb::StartGroup {
+        group: GROUP.into(),
+    });
+    world.finish_with_guest();
+    Report::of(world)
+}

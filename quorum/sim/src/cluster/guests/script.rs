@@ -1,0 +1,155 @@
+//! A world with a guest, as text. Each command prints the records and the guest's changes that have followed it.
+//!
+//! ```text
+//! guest N [other]         three nodes, of which a owns the quorum disk; the guest runs on N, perhaps beside another resource
+//! move N | stop           what an operator asks for
+//! until PHASE             libvirt gets as far, and waits: copying, paused, taken
+//! until left              libvirt ends the guest on the source
+//! until WORD              the log has a record with this word
+//! go                      libvirt goes on
+//! break [paused]          the migration fails, and libvirt resumes the source, or leaves it paused
+//! power N | boot N        a host loses its power, or starts again
+//! stall N D | restart N   its service stands still for so long, or starts again
+//! disk silent|answers     the quorum disk
+//! wait D                  time passes
+//! ```
+
+use super::GROUP;
+use super::libvirt::Phase;
+use crate::cluster::World;
+use crate::cluster::first::node_name;
+use crate::typed::{Words, span};
+use goldenscript::{Command, Context};
+use quorum_core::change::Verb;
+use quorum_core::node::{Answer, Guards};
+use std::error::Error;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+const STEP: Duration = Duration::from_millis(1);
+
+/// Plays a script with a guest.
+#[derive(Default)]
+pub struct GuestScript(Option<World>);
+
+fn number(name: &str) -> Result<u8, String> {
+    let found = (1..=3).find(|number| node_name(*number) == name);
+    found.ok_or_else(|| format!("there is no node {name}"))
+}
+
+impl World {
+    /// Lets at most so much time pass, until this is true of the world and of what has happened.
+    fn play(&mut self, most: Duration, is_done: impl Fn(&Self, &str) -> bool) -> (String, bool) {
+        let (end, mut text) = (self.now + most, String::new());
+        loop {
+            let records = self.truth.news.replace(Vec::new()).unwrap_or_default();
+            let records = records
+                .iter()
+                .filter(|one| one.who != "membership" && one.reason.contains(GROUP));
+            for record in records {
+                let _ = writeln!(text, "log: {}", record.reason);
+            }
+            for line in std::mem::take(&mut self.guests.told) {
+                let _ = writeln!(text, "{line}");
+            }
+            let is_done = is_done(self, &text);
+            if is_done || self.now >= end || self.is_broken() {
+                return (text, is_done);
+            }
+            self.run(STEP);
+        }
+    }
+
+    fn until(&mut self, word: &str) -> Result<String, String> {
+        let phase = match word {
+            "copying" => Some(Phase::Copying),
+            "paused" => Some(Phase::Paused),
+            "taken" => Some(Phase::Taken),
+            _ => None,
+        };
+        self.guests.holds_at = phase;
+        let (text, is_done) = self.play(Duration::from_secs(30), |world, text| match phase {
+            Some(phase) => world.guests.transfers.iter().any(|one| one.phase == phase),
+            None if word == "left" => text.contains("libvirt ends"),
+            None => text
+                .lines()
+                .any(|line| line.starts_with("log: ") && line.contains(word)),
+        });
+        if is_done {
+            Ok(text)
+        } else {
+            Err(format!("{word} never comes: {text}"))
+        }
+    }
+
+    fn answer_to(&mut self, ticket: Option<u64>) -> String {
+        let answer =
+            |world: &Self| ticket.and_then(|ticket| world.people.answers.get(&ticket).cloned());
+        let (text, _) = self.play(Duration::from_secs(10), |world, _| answer(world).is_some());
+        match answer(self) {
+            Some(Answer::Refused { refusal }) => format!("{text}refused: {}\n", refusal.text),
+            Some(_) | None => text,
+        }
+    }
+
+    fn command(&mut self, name: &str, words: &Words) -> Result<String, String> {
+        let node = || number(words.at(0)?);
+        match name {
+            "move" => {
+                let ticket = self.move_guest(Some(words.at(0)?.to_owned()));
+                return Ok(self.answer_to(ticket));
+            }
+            "stop" => {
+                let ticket = self.ask_anywhere(Verb::StopGroup {
+                    group: GROUP.into(),
+                });
+                return Ok(self.answer_to(ticket));
+            }
+            "until" => return self.until(words.at(0)?),
+            "wait" => {
+                let (text, _) = self.play(span(words.at(0)?)?, |_, _| false);
+                let on: Vec<String> = self.guests.running().into_iter().map(node_name).collect();
+                let on = on.first().map_or("no node", String::as_str);
+                return Ok(format!(
+                    "{text}=> runs on {on}; boots: {}\n",
+                    self.guests.boots
+                ));
+            }
+            "go" => self.guests.holds_at = None,
+            "break" => self.break_migration(words.at(0).is_ok()),
+            "power" => self.kill(node()?),
+            "boot" => self.start_again(node()?),
+            "stall" => self.stall(node()?, span(words.at(1)?)?),
+            "restart" => {
+                self.end(node()?);
+                self.start_again(node()?);
+            }
+            "disk" if words.at(0)? == "silent" => self.silent.extend([1, 2, 3]),
+            "disk" => self.all_disks_answer(),
+            other => return Err(format!("unknown command {other}")),
+        }
+        Ok(String::new())
+    }
+}
+
+impl goldenscript::Runner for GuestScript {
+    type Command = Command;
+
+    fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
+        let words = Words::of(command);
+        if command.name == "guest" {
+            let (on, has_other) = (number(words.at(0)?)?, words.at(1).is_ok());
+            let mut world = World::with_guest(on, has_other, 1, Guards::default(), false);
+            world.truth.news = Some(Vec::new());
+            world.guests.told.clear();
+            self.0 = Some(world);
+            return Ok(String::new());
+        }
+        let world = self.0.as_mut().ok_or("a script begins with \"guest\"")?;
+        let text = world.command(&command.name, &words)?;
+        match world.checkers.violations.first() {
+            Some(violation) => Err(violation.clone().into()),
+            None => Ok(text),
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! The workers of the guest and of its migration. A frozen worker does nothing.
+
+use super::libvirt::Qemu;
+use super::{GROUP, Site};
+use crate::cluster::World;
+use crate::cluster::step::Step as Happening;
+use quorum_core::migration::{CONTINUES, GUEST, Step, TARGET, Verdict, group_of_side};
+use quorum_core::resource::{News, Spec, Unit};
+use std::time::Duration;
+
+fn is_of_guest(unit: &Unit) -> bool {
+    unit.resource == GUEST || group_of_side(&unit.group).is_some()
+}
+
+impl World {
+    /// The monitors report a start at once, and these workers take their time.
+    pub(in crate::cluster) fn comes_too_early(&self, news: &News) -> bool {
+        self.guests.is_there && matches!(news, News::Online(unit) if is_of_guest(unit))
+    }
+
+    /// A service that has just started hears again what the steps have said.
+    pub(in crate::cluster) fn repeat_verdicts(&mut self, number: u8) {
+        let online = self
+            .guests
+            .sites
+            .get(&number)
+            .map(|site| site.online.clone());
+        for (unit, text) in online.into_iter().flatten() {
+            self.worker_says(number, News::Says(unit, text));
+        }
+    }
+
+    fn worker_says(&mut self, number: u8, news: News) {
+        self.tell(number, || format!("{news:?}"));
+        let life = self.hosts[&number].life;
+        self.later(Duration::ZERO, Happening::Monitors(number, life, news));
+    }
+
+    /// Every worker does what it can do now.
+    pub(in crate::cluster) fn tend_guests(&mut self) {
+        if !self.guests.is_there {
+            return;
+        }
+        let numbers: Vec<u8> = self.hosts.keys().copied().collect();
+        for number in &numbers {
+            self.follow_monitors(*number);
+        }
+        self.look_at_guest();
+        for number in numbers {
+            for (unit, spec) in self.hosts[&number].monitors.at_work() {
+                if is_of_guest(&unit) {
+                    self.run_worker(number, &unit, &spec);
+                    self.look_at_guest();
+                }
+            }
+        }
+    }
+
+    /// The process is frozen with its holder, and ends with it.
+    fn follow_monitors(&mut self, number: u8) {
+        let monitors = &self.hosts[&number].monitors;
+        let site = self.guests.site(number);
+        if site.boot != monitors.boot {
+            *site = Site {
+                boot: monitors.boot,
+                ..Site::default()
+            };
+            self.guests.transfers.retain(|one| one.from != number);
+            return;
+        }
+        site.online
+            .retain(|unit, _| monitors.is_frozen(unit).is_some());
+        site.sending
+            .retain(|unit| monitors.is_frozen(unit).is_some());
+        let Some(holder) = &site.holder else { return };
+        let what = match (monitors.is_frozen(holder), &mut site.qemu) {
+            (None, qemu) => {
+                site.holder = None;
+                qemu.take().map(|_| "ends what it has of the guest")
+            }
+            (Some(is_frozen), Some(qemu)) => {
+                let changes = std::mem::replace(&mut qemu.is_frozen, is_frozen) != is_frozen;
+                changes.then_some(if is_frozen { "freezes" } else { "thaws" })
+            }
+            (Some(_), None) => None,
+        };
+        if let Some(what) = what {
+            self.guests.note(number, what);
+        }
+    }
+
+    fn run_worker(&mut self, number: u8, unit: &Unit, spec: &Spec) {
+        let site = self.guests.site(number);
+        if site.online.contains_key(unit) {
+            let is_away = matches!(site.sent, Some((since, None | Some(Verdict::Left))) if since > unit.assignment);
+            if unit.group == GROUP && site.qemu.is_none() && !is_away {
+                site.online.remove(unit);
+                self.host(number).monitors.forget(unit);
+                self.worker_says(
+                    number,
+                    News::Failed(unit.clone(), "the guest has crashed".into()),
+                );
+            }
+            return;
+        }
+        let said = match Step::of(&unit.resource) {
+            None => {
+                self.start_guest(number, unit, spec);
+                String::new()
+            }
+            Some(step) => match self.step(number, unit, spec, step) {
+                Some(verdict) => verdict.to_string(),
+                None => return,
+            },
+        };
+        self.guests
+            .site(number)
+            .online
+            .insert(unit.clone(), said.clone());
+        self.worker_says(number, News::Says(unit.clone(), said));
+        self.worker_says(number, News::Online(unit.clone()));
+    }
+
+    fn start_guest(&mut self, number: u8, unit: &Unit, spec: &Spec) {
+        let guests = &mut self.guests;
+        let fresh = guests.newest + 1;
+        let site = guests.site(number);
+        let holder = site
+            .holder
+            .replace(unit.clone())
+            .filter(|one| one.group != GROUP);
+        let holder = holder.map(|one| one.assignment.to_string());
+        let is_named = holder.is_some() && holder.as_ref() == spec.parameters.get(CONTINUES);
+        if let Some(copy) = site
+            .qemu
+            .as_mut()
+            .filter(|copy| is_named && !copy.is_incoming)
+        {
+            (copy.is_paused, copy.is_frozen) = (false, false);
+            guests.note(number, "resumes the copy");
+            return self.count("guest has moved live");
+        }
+        site.qemu = Some(Qemu {
+            is_paused: false,
+            is_frozen: false,
+            is_incoming: false,
+            memory: fresh,
+        });
+        // A migration into the process that was here fails.
+        guests
+            .transfers
+            .iter_mut()
+            .for_each(|one| one.is_broken = true);
+        (guests.newest, guests.boots) = (fresh, guests.boots + 1);
+        guests.note(number, "boots the guest");
+    }
+
+    /// None while the step is at work.
+    fn step(&mut self, number: u8, unit: &Unit, spec: &Spec, step: Step) -> Option<Verdict> {
+        let site = self.guests.site(number);
+        let runs = site.qemu.as_ref().is_some_and(|qemu| !qemu.is_paused);
+        Some(match step {
+            Step::Receive => {
+                let is_late = site
+                    .holder
+                    .as_ref()
+                    .is_some_and(|one| one.assignment > unit.assignment);
+                if !is_late || site.qemu.is_none() {
+                    (site.holder, site.qemu) = (Some(unit.clone()), None);
+                }
+                Verdict::Ready
+            }
+            Step::Check if !runs => Verdict::Refused("the guest does not run".into()),
+            Step::Check | Step::Quiet => Verdict::Ready,
+            Step::Cancel => {
+                site.cancelled = Some(unit.assignment);
+                Verdict::Ready
+            }
+            Step::Resume => {
+                let verdict = site.qemu.as_mut().map_or(Verdict::Lost, |qemu| {
+                    qemu.is_paused = false;
+                    Verdict::Runs(String::new())
+                });
+                site.sent = Some((unit.assignment, Some(verdict.clone())));
+                self.guests
+                    .note(number, "resumes the guest that never left");
+                self.count("guest is resumed in place");
+                verdict
+            }
+            Step::Send => self.send_guest(number, unit, spec, runs)?,
+        })
+    }
+
+    fn send_guest(&mut self, number: u8, unit: &Unit, spec: &Spec, runs: bool) -> Option<Verdict> {
+        if self.guests.transfers.iter().any(|one| one.from == number) {
+            return None;
+        }
+        let site = self.guests.site(number);
+        match site
+            .sent
+            .clone()
+            .filter(|(since, _)| *since == unit.assignment)
+        {
+            Some((_, Some(verdict))) => return Some(verdict),
+            Some((_, None)) => {}
+            None => {
+                (site.sent, site.has_left) = (Some((unit.assignment, None)), false);
+                if runs {
+                    site.sending.insert(unit.clone());
+                    let to = spec.parameters.get(TARGET)?.bytes().next()? - b'a' + 1;
+                    self.begin_transfer(number, to, unit.clone());
+                    return None;
+                }
+            }
+        }
+        let why = "the migration has failed".to_owned();
+        let verdict = match &site.qemu {
+            _ if site.has_left => Verdict::Left,
+            None => Verdict::Lost,
+            Some(qemu) if qemu.is_paused => Verdict::Stands(why),
+            Some(_) => Verdict::Runs(why),
+        };
+        site.sent = Some((unit.assignment, Some(verdict.clone())));
+        self.guests.note(number, &format!("reports \"{verdict}\""));
+        Some(verdict)
+    }
+}

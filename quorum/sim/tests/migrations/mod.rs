@@ -1,0 +1,51 @@
+//! A guest that migrates, with one fault at every moment and with many at random. `STEP=1` plays every life, and `SEEDS` sets the
+//! number of random worlds.
+
+use quorum_core::node::Guards;
+use quorum_sim::cluster::{Report, lives, lives_with_guests, one_fault, run_with_guests};
+use std::collections::BTreeMap;
+
+fn number(name: &str) -> Option<usize> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+/// Plays these worlds, and checks that guests have moved, failed to, and been resumed.
+fn play(numbers: impl Iterator<Item = u64>, live: fn(u64, Guards, bool) -> Report) {
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+    for number in numbers {
+        let report = live(number, Guards::default(), false);
+        if !report.violations.is_empty() {
+            let timeline = live(number, Guards::default(), true).timeline.join("\n");
+            let faults: Vec<_> = report
+                .counts
+                .keys()
+                .filter(|what| what.starts_with("fault"))
+                .collect();
+            panic!(
+                "{timeline}\nworld {number}, {faults:?}: {:?}",
+                report.violations
+            );
+        }
+        for (what, count) in report.counts {
+            *counts.entry(what).or_default() += count;
+        }
+    }
+    for what in [
+        "guest has moved live",
+        "migration fails",
+        "guest is resumed in place",
+    ] {
+        assert!(counts.contains_key(what), "no world has had this: {what}");
+    }
+}
+
+#[test]
+fn one_fault_during_a_migration_leaves_one_guest() {
+    let all = lives()..lives() + lives_with_guests();
+    play(all.step_by(number("STEP").unwrap_or(29)), one_fault);
+}
+
+#[test]
+fn a_guest_that_is_moved_again_and_again_never_runs_twice() {
+    play((0..).take(number("SEEDS").unwrap_or(12)), run_with_guests);
+}

@@ -1,0 +1,338 @@
+//! The resource: starts or continues the guest, checks it, and ends it.
+
+use super::Machine;
+use super::notes::Holder;
+use super::qemu::{Status, wait};
+use super::virsh::{HERE, INPUT, Virsh};
+use crate::host::now;
+use crate::kinds::filesystem::Reserved;
+use crate::kinds::{Kind, Outcome, Ring, Trouble};
+use quorum_core::Instant;
+use quorum_core::migration::{CONTINUES, Verdict};
+use std::thread::{Builder, sleep};
+use std::time::{Duration, SystemTime};
+
+/// How a guest's remark begins after a live migration.
+pub const MOVED_LIVE: &str = "moved here live";
+
+const COMMAND_MAX: Duration = Duration::from_secs(10);
+const COMMAND_OF_MONITOR_MAX: Duration = Duration::from_millis(800);
+/// libvirt may have to clear the whole memory of a guest first.
+const CREATE_MAX: Duration = Duration::from_mins(10);
+/// A guest that is still booting ignores the request to shut down, so it is repeated.
+const ASK_AGAIN: Duration = Duration::from_secs(5);
+/// How often libvirt's record of the guest is compared with the one before.
+const WATCH: Duration = Duration::from_millis(200);
+/// The downtime of a migration is shown for this long.
+const ARRIVAL_SHOWN: Duration = Duration::from_mins(1);
+/// An agent that has answered before may miss this many thorough checks in a row.
+const AGENT_MISSES_MAX: u32 = 2;
+
+pub(super) struct Guest {
+    machine: Machine,
+    holder: Holder,
+    ring: Option<Ring>,
+    is_unfit: bool,
+    /// The length of libvirt's log at the start.
+    log_length: u64,
+    /// Why it is paused, if that is no failure.
+    pause: Option<String>,
+    /// What is said of its migration, and until when.
+    arrival: Option<(String, Instant)>,
+    /// None until its agent has answered once.
+    agent_misses: Option<u32>,
+}
+
+impl Machine {
+    /// Resumes the guest. A request whose answer was lost may have done that already.
+    pub(super) fn resume(&self) -> Outcome {
+        let runs = || {
+            self.qemu
+                .status()
+                .is_some_and(|status| status.state == "running")
+        };
+        let resume = || self.virsh.on_guest("resume", &[]).map(drop);
+        resume().or_else(|_| if runs() { Ok(()) } else { resume() })
+    }
+
+    /// Kills the group's guest on this host, and has libvirt forget it.
+    pub(super) fn remove(&self) -> Outcome {
+        self.qemu.kill()?;
+        let is_forgotten = || !self.qemu.recorded().is_some_and(|status| status.is_ours);
+        if !wait(Duration::from_secs(1), is_forgotten) {
+            // libvirt may be creating it for a worker that has died.
+            let _no_guest = self.virsh.on_guest("destroy", &[]);
+            self.qemu.kill()?;
+        }
+        Ok(())
+    }
+}
+
+impl Guest {
+    pub(super) fn new(machine: Machine) -> Self {
+        Self {
+            holder: Holder::Guest(machine.place.assignment.clone()),
+            machine,
+            ring: None,
+            is_unfit: false,
+            log_length: 0,
+            pause: None,
+            arrival: None,
+            agent_misses: None,
+        }
+    }
+
+    fn with_disks(
+        &self,
+        command_max: Duration,
+        mut act: impl FnMut(&Reserved) -> Outcome,
+    ) -> Outcome {
+        let mut disks = self.machine.settings.reserved.iter();
+        disks.try_for_each(|disk| act(&Reserved::new(&self.machine.place, disk, command_max)?))
+    }
+
+    /// Whether the complete, paused copy is here that the log says this assignment continues from.
+    fn has_copy(&self) -> bool {
+        let Machine {
+            place, notes, qemu, ..
+        } = &self.machine;
+        let migration = place.parameters.get(CONTINUES).cloned();
+        migration.is_some_and(|migration| notes.is_held_by(&Holder::Copy(migration)))
+            && qemu
+                .status()
+                .is_some_and(|copy| copy.state == "paused" && !copy.is_migrating)
+    }
+
+    fn continue_copy(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let machine = &self.machine;
+        let arrived_at = machine.qemu.changed_at();
+        // If this fails the copy is still its side's, and the next start tries again.
+        self.with_disks(COMMAND_MAX, |disk| disk.take(say))?;
+        machine.notes.hold(&self.holder)?;
+        machine.qemu.thaw()?;
+        machine.resume()?;
+        let resumed_at = machine.qemu.changed_at().unwrap_or_else(SystemTime::now);
+        let waited = arrived_at.and_then(|at| resumed_at.duration_since(at).ok());
+        let stats = machine.virsh.on_guest(
+            "domjobinfo",
+            &["--completed", "--keep-completed", "--rawstats"],
+        );
+        let copying = stats
+            .ok()
+            .and_then(|stats| Virsh::figure(&stats, "downtime"));
+        let text = match copying.zip(waited) {
+            Some((copying, waited)) => {
+                let downtime = u128::from(copying) + waited.as_millis();
+                format!("{MOVED_LIVE}, with a downtime of about {downtime} ms")
+            }
+            None => MOVED_LIVE.to_owned(),
+        };
+        self.arrival = Some((text, now() + ARRIVAL_SHOWN));
+        Ok(())
+    }
+
+    fn boot(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let machine = &self.machine;
+        machine.fits().inspect_err(|_| self.is_unfit = true)?;
+        machine.notes.hold(&self.holder)?;
+        // A copy that no record names has old memory.
+        machine.remove()?;
+        self.with_disks(COMMAND_MAX, |disk| disk.take(say))?;
+        let xml = machine
+            .settings
+            .definition
+            .for_libvirt(&machine.qemu.owner)?;
+        say("libvirt is creating the guest");
+        machine
+            .virsh
+            .run(HERE, &["create", INPUT, "--paused"], &xml, CREATE_MAX)?;
+        machine.resume()
+    }
+
+    /// Has the worker check at once when libvirt records a change or the process ends.
+    fn watch(&mut self) {
+        let Some(ring) = self.ring.take() else { return };
+        let qemu = self.machine.qemu.clone();
+        let watch = move || {
+            let mut before = None;
+            loop {
+                let seen = Some((qemu.pid(), qemu.changed_at()));
+                if std::mem::replace(&mut before, seen) != seen {
+                    ring();
+                }
+                sleep(WATCH);
+            }
+        };
+        // Without it the periodic checks notice the same.
+        let _begun = Builder::new().name("guest".into()).spawn(watch);
+    }
+
+    /// The verdict of a migration of this assignment that has begun: none inside if libvirt has not ended it.
+    fn migration(&self) -> Option<Option<Verdict>> {
+        let sent = self.machine.notes.sent();
+        let sent = sent.filter(|sent| sent.assignment == self.machine.place.assignment)?;
+        Some(sent.verdict.as_deref().and_then(Verdict::of))
+    }
+
+    fn check_pause(&mut self, status: &Status) -> Outcome {
+        let virsh = &self.machine.virsh;
+        self.pause = Some(match status.reason.as_str() {
+            "ioerror" => {
+                let errors = virsh.on_guest("domblkerror", &[]).unwrap_or_default();
+                let errors = errors.trim().replace('\n', ", ");
+                if !errors.contains("no space") {
+                    return Err(Trouble(format!(
+                        "the guest is paused on an I/O error ({errors})"
+                    )));
+                }
+                // A restart would lose its memory and find the same full disk.
+                if self.pause.is_some() {
+                    sleep(Duration::from_secs(1));
+                    let _still_full = virsh.on_guest("resume", &[]);
+                }
+                format!(
+                    "the guest is paused because its disk is full ({errors}); it continues when there is room"
+                )
+            }
+            "watchdog" => return Err(Trouble("the watchdog of the guest reports a hang".into())),
+            "panicked" | "crashed" => return Err(Trouble("the guest has crashed".into())),
+            reason => format!("the guest is paused ({reason})"),
+        });
+        Ok(())
+    }
+
+    fn check_agent(&mut self) -> Outcome {
+        match (
+            self.machine.virsh.on_guest("domtime", &[]),
+            &mut self.agent_misses,
+        ) {
+            (Ok(_), misses) => *misses = Some(0),
+            // An error of libvirt itself says nothing about the guest.
+            (Err(why), Some(misses)) if why.0.contains("agent") => {
+                *misses += 1;
+                if *misses > AGENT_MISSES_MAX {
+                    return Err(Trouble(format!(
+                        "the agent in the guest has stopped answering: {why}"
+                    )));
+                }
+            }
+            (Err(_), _) => {}
+        }
+        Ok(())
+    }
+
+    fn is_holder(&self) -> bool {
+        self.machine.notes.is_held_by(&self.holder)
+    }
+}
+
+impl Kind for Guest {
+    fn fits(&mut self) -> Outcome {
+        self.machine.fits()
+    }
+
+    fn listen(&mut self, ring: Ring) {
+        self.ring = Some(ring);
+    }
+
+    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let _alone = self.machine.notes.lock()?;
+        self.machine.notes.forget_departure();
+        if self.has_copy() {
+            self.continue_copy(say)?;
+        } else {
+            self.boot(say)?;
+        }
+        self.log_length = self.machine.qemu.log_length();
+        self.watch();
+        Ok(())
+    }
+
+    fn cannot_run_here(&self) -> bool {
+        self.is_unfit
+    }
+
+    fn check(&mut self, thorough: bool) -> Outcome {
+        // In this order: a migration is noted before it changes the guest.
+        let status = self.machine.qemu.status();
+        if let Some(None | Some(Verdict::Left | Verdict::Stands(_))) = self.migration() {
+            return Ok(());
+        }
+        let Some(status) = status else {
+            let reason = self.machine.qemu.ended_for(self.log_length);
+            return Err(Trouble(match reason.as_deref() {
+                Some("shutdown") => "the guest has shut itself down".to_owned(),
+                Some("crashed") | None => {
+                    "the guest has crashed, or its process was killed".to_owned()
+                }
+                Some(reason) => format!("libvirt has ended the guest ({reason})"),
+            }));
+        };
+        match status.state.as_str() {
+            "paused" => self.check_pause(&status)?,
+            "crashed" => return Err(Trouble("the guest has crashed".into())),
+            "running" if thorough && self.machine.settings.asks_agent => {
+                self.pause = None;
+                self.check_agent()?;
+            }
+            _ => self.pause = None,
+        }
+        if !thorough {
+            return Ok(());
+        }
+        self.with_disks(COMMAND_MAX, Reserved::keep)
+    }
+
+    fn remark(&self) -> Option<String> {
+        let arrival = self.arrival.iter().find(|(_, until)| now() < *until);
+        self.pause.clone().or(arrival.map(|(text, _)| text.clone()))
+    }
+
+    /// The monitor forces the stop when its time is over.
+    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let Machine { qemu, virsh, .. } = &self.machine;
+        // A paused guest cannot shut down, and may have a copy elsewhere: it is never resumed for that.
+        let runs = || qemu.status().is_some_and(|status| status.state != "paused");
+        while runs() {
+            say("the guest was asked to shut down");
+            let _asked_again = virsh.on_guest("shutdown", &[]);
+            wait(ASK_AGAIN, || !runs());
+        }
+        // QEMU writes out its caches when libvirt ends it.
+        if qemu.status().is_some() {
+            let _killed_next = virsh.on_guest("destroy", &["--graceful"]);
+        }
+        self.clear()
+    }
+
+    fn silence(&mut self) -> Outcome {
+        if !self.is_holder() {
+            return Ok(());
+        }
+        self.machine.qemu.freeze()
+    }
+
+    fn restore(&mut self) -> Outcome {
+        if !self.is_holder() {
+            return Ok(());
+        }
+        if self.machine.qemu.pid().is_some() {
+            self.with_disks(COMMAND_OF_MONITOR_MAX, Reserved::look)?;
+        }
+        self.machine.qemu.thaw()
+    }
+
+    fn clear(&mut self) -> Outcome {
+        let _alone = self.machine.notes.lock()?;
+        if !self.is_holder() {
+            return Ok(());
+        }
+        self.machine.remove()?;
+        // The target of a migration is taking the disks at this moment. Any other key that stays is removed by the next start.
+        if self.migration() != Some(Some(Verdict::Left)) {
+            let _left_to_the_next = self.with_disks(COMMAND_MAX, Reserved::give_back);
+        }
+        self.machine.notes.let_go();
+        Ok(())
+    }
+}

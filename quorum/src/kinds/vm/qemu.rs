@@ -1,0 +1,245 @@
+//! The process of a guest. It is found by libvirt's files, because it has to be frozen in time even if libvirt hangs.
+
+use crate::host::now;
+use crate::keeper::Cgroup;
+use crate::kinds::{Outcome, Trouble};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::fs::{File, metadata, read, read_dir, read_to_string};
+use std::io::{Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::{Duration, SystemTime};
+
+const RUNNING: &str = "/run/libvirt/qemu";
+const LOGS: &str = "/var/log/libvirt/qemu";
+/// A monitor gives up on a freeze after a second.
+const FREEZE_MAX: Duration = Duration::from_millis(700);
+/// A large guest takes seconds to give its memory back.
+const KILL_MAX: Duration = Duration::from_secs(30);
+/// The end of a guest's log that is searched.
+const LOG_BYTES: u64 = 16 << 10;
+
+/// A guest of this name on this host, if there is one.
+#[derive(Clone)]
+pub(super) struct Qemu {
+    name: String,
+    /// As `cluster/group`.
+    pub(super) owner: String,
+}
+
+/// What libvirt has last recorded of a guest that exists.
+pub(super) struct Status {
+    /// Such as `running` or `paused`.
+    pub(super) state: String,
+    /// Such as `user`, `ioerror` or `migration`.
+    pub(super) reason: String,
+    /// libvirt has not ended a migration of it.
+    pub(super) is_migrating: bool,
+    /// It has the mark of this group.
+    pub(super) is_ours: bool,
+}
+
+impl Qemu {
+    pub(super) fn new(name: &str, owner: String) -> Self {
+        Self {
+            name: name.to_owned(),
+            owner,
+        }
+    }
+
+    fn file(&self, ending: &str) -> PathBuf {
+        Path::new(RUNNING).join(format!("{}.{ending}", self.name))
+    }
+
+    /// Its process, unless that has ended. The number in the file may be another process's by now.
+    pub(super) fn pid(&self) -> Option<Pid> {
+        let pid: i32 = read_to_string(self.file("pid")).ok()?.trim().parse().ok()?;
+        let arguments = read(format!("/proc/{pid}/cmdline")).ok()?;
+        let name = format!("guest={}", self.name);
+        let mut options = arguments.split(|byte| matches!(byte, 0 | b','));
+        (pid > 1 && options.any(|one| one == name.as_bytes())).then_some(Pid::from_raw(pid))
+    }
+
+    /// What libvirt has recorded, which it may keep for a moment after the process has ended.
+    pub(super) fn recorded(&self) -> Option<Status> {
+        let text = read_to_string(self.file("xml")).ok()?;
+        let (_, head) = text.split_once("<domstatus")?;
+        let value = |name: &str| {
+            let (_, rest) = head.split_once(&format!(" {name}='"))?;
+            Some(rest.split_once('\'')?.0.to_owned())
+        };
+        let owner = &self.owner;
+        Some(Status {
+            state: value("state")?,
+            reason: value("reason").unwrap_or_default(),
+            is_migrating: head.contains(" async='migration "),
+            is_ours: ['"', '\'']
+                .iter()
+                .any(|quote| head.contains(&format!(" owner={quote}{owner}{quote}"))),
+        })
+    }
+
+    /// The group's guest, if its process lives.
+    pub(super) fn status(&self) -> Option<Status> {
+        self.pid()?;
+        self.recorded().filter(|status| status.is_ours)
+    }
+
+    /// When libvirt last recorded a change.
+    pub(super) fn changed_at(&self) -> Option<SystemTime> {
+        metadata(self.file("xml")).ok()?.modified().ok()
+    }
+
+    fn own_pid(&self) -> Option<Pid> {
+        let pid = self.pid()?;
+        // In doubt it is ours: the caller has noted that this group has the name.
+        self.recorded()
+            .is_none_or(|status| status.is_ours)
+            .then_some(pid)
+    }
+
+    /// Returns when no thread of it runs. A guest without a control group of its own is stopped by a signal.
+    pub(super) fn freeze(&self) -> Outcome {
+        let Some(pid) = self.own_pid() else {
+            return Ok(());
+        };
+        let scope = scope(pid).filter(|scope| scope.freeze().is_ok());
+        if scope.is_none() {
+            let _gone = kill(pid, Signal::SIGSTOP);
+        }
+        // A thread that waits in the kernel is caught before it returns.
+        let stands = || scope.as_ref().is_some_and(Cgroup::is_frozen) || threads_are(pid, "TtDZX");
+        if wait(FREEZE_MAX, stands) {
+            return Ok(());
+        }
+        Err(Trouble(format!("QEMU (process {pid}) does not freeze")))
+    }
+
+    pub(super) fn thaw(&self) -> Outcome {
+        let Some(pid) = self.own_pid() else {
+            return Ok(());
+        };
+        let _gone = kill(pid, Signal::SIGCONT);
+        let thawed = scope(pid)
+            .filter(Cgroup::is_to_be_frozen)
+            .map(|scope| scope.thaw());
+        let thawed = thawed.unwrap_or(Ok(()));
+        thawed.map_err(|why| Trouble(format!("the guest cannot be thawed: {why}")))
+    }
+
+    /// After this the guest runs no instruction any more, frozen or not. Its process may take a while to go.
+    pub(super) fn strike(&self) -> Option<Pid> {
+        let pid = self.own_pid()?;
+        let _gone = kill(pid, Signal::SIGKILL);
+        Some(pid)
+    }
+
+    /// Kills it, and returns when its process has gone.
+    pub(super) fn kill(&self) -> Outcome {
+        match self.strike() {
+            Some(pid) if !wait(KILL_MAX, || threads_are(pid, "ZX")) => Err(Trouble(format!(
+                "QEMU (process {pid}) was killed, and hangs in the kernel"
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn log(&self) -> PathBuf {
+        Path::new(LOGS).join(format!("{}.log", self.name))
+    }
+
+    /// The length of libvirt's log of the guest.
+    pub(super) fn log_length(&self) -> u64 {
+        metadata(self.log()).map_or(0, |log| log.len())
+    }
+
+    /// Why libvirt has ended the guest, by what its log says after this length: `migrated`, `crashed`, `shutdown` and so on.
+    pub(super) fn ended_for(&self, after: u64) -> Option<String> {
+        let length = self.log_length();
+        if length == after {
+            return None;
+        }
+        // A log that is shorter now has been rotated.
+        let from = if length < after { 0 } else { after };
+        let mut file = File::open(self.log()).ok()?;
+        file.seek(SeekFrom::Start(from.max(length.saturating_sub(LOG_BYTES))))
+            .ok()?;
+        let mut bytes = Vec::new();
+        file.take(LOG_BYTES).read_to_end(&mut bytes).ok()?;
+        let text = String::from_utf8_lossy(&bytes);
+        let mut lines = text.lines().rev();
+        lines.find_map(|line| {
+            Some(
+                line.split_once("+0000: shutting down, reason=")?
+                    .1
+                    .to_owned(),
+            )
+        })
+    }
+}
+
+/// Whether this became true in time.
+pub(super) fn wait(most: Duration, is_done: impl Fn() -> bool) -> bool {
+    let began = now();
+    while !is_done() {
+        let waited = now().saturating_since(began);
+        if waited >= most {
+            return false;
+        }
+        sleep((waited / 8).clamp(Duration::from_millis(1), Duration::from_millis(50)));
+    }
+    true
+}
+
+/// Whether every thread of the process is in one of these states.
+fn threads_are(pid: Pid, states: &str) -> bool {
+    let threads = read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut stats = threads.filter_map(|thread| read_to_string(thread.path().join("stat")).ok());
+    stats.all(|stat| {
+        let state = stat
+            .rsplit_once(") ")
+            .and_then(|(_, rest)| rest.chars().next());
+        state.is_none_or(|state| states.contains(state))
+    })
+}
+
+fn scope(pid: Pid) -> Option<Cgroup> {
+    let places = read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    Some(Cgroup::at(
+        Cgroup::root()?.directory().join(scope_in(&places)?),
+    ))
+}
+
+/// The control group that libvirt has made for the guest. systemd thaws a scope before it stops it, and not the group below.
+fn scope_in(places: &str) -> Option<PathBuf> {
+    let path = places.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    let names: Vec<&str> = path.split('/').collect();
+    let is_guests =
+        |name: &&str| name.starts_with("machine-qemu") || name.ends_with(".libvirt-qemu");
+    let at = names.iter().rposition(is_guests)?;
+    let below = usize::from(names.get(at + 1) == Some(&"libvirt"));
+    Some(names[..=at + below].iter().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::scope_in;
+    use std::path::PathBuf;
+
+    #[test]
+    fn only_a_control_group_of_the_guest_itself_is_frozen() {
+        let scope = r"machine.slice/machine-qemu\x2d1\x2dweb.scope";
+        let found = scope_in(&format!("1:cpu:/\n0::/{scope}/libvirt/emulator\n"));
+        assert_eq!(found, Some(PathBuf::from(format!("{scope}/libvirt"))));
+        let found = scope_in("0::/machine/qemu-1-web.libvirt-qemu/emulator");
+        assert_eq!(
+            found,
+            Some(PathBuf::from("machine/qemu-1-web.libvirt-qemu"))
+        );
+        assert_eq!(scope_in("0::/system.slice/libvirtd.service"), None);
+    }
+}

@@ -1,0 +1,165 @@
+//! The steps of a live migration. Each is a worker that is online when it has its verdict, which is its remark.
+
+use super::Machine;
+use super::notes::Holder;
+use super::virsh::{ANSWER_MAX, HERE, INPUT};
+use super::xml::{self, attribute, child};
+use crate::kinds::{Kind, Outcome, Trouble};
+use quorum_core::migration::{ADDRESS, Step, TARGET, Verdict};
+use std::net::Ipv6Addr;
+
+pub(super) struct Worker {
+    machine: Machine,
+    step: Step,
+    verdict: Option<Verdict>,
+}
+
+impl Machine {
+    /// The migration of a step: its side runs under that position.
+    pub(super) fn migration(&self) -> &str {
+        &self.place.assignment
+    }
+
+    pub(super) fn parameter(&self, name: &str) -> &str {
+        self.place.parameters.get(name).map_or("", String::as_str)
+    }
+
+    /// The target, as the host of a URI.
+    pub(super) fn target_address(&self) -> String {
+        let address = self.parameter(ADDRESS);
+        match address.parse::<Ipv6Addr>() {
+            Ok(_) => format!("[{address}]"),
+            Err(_) => address.to_owned(),
+        }
+    }
+
+    /// libvirt on the target.
+    pub(super) fn target_uri(&self) -> String {
+        let uri = self.settings.uri.replace("{node}", self.parameter(TARGET));
+        uri.replace("{address}", &self.target_address())
+    }
+
+    /// Makes room for the copy, and takes charge of it.
+    fn receive(&self) -> Outcome {
+        let own = Holder::Copy(self.migration().to_owned());
+        let _alone = self.notes.lock()?;
+        let holder = self.notes.holder();
+        // This step has started late, and the guest runs here already.
+        if holder.is_some_and(|holder| holder.position() > own.position())
+            && self.qemu.pid().is_some()
+        {
+            return Ok(());
+        }
+        self.fits()?;
+        self.notes.hold(&own)?;
+        self.remove()
+    }
+
+    /// Checks that the guest runs, that libvirt on the target answers, and that it has the CPU that the guest sees now.
+    fn can_leave(&self) -> Outcome {
+        match self.qemu.status() {
+            Some(status) if status.state == "running" => {}
+            Some(status) => {
+                return Err(Trouble(format!(
+                    "the guest is {} ({})",
+                    status.state, status.reason
+                )));
+            }
+            None => return Err(Trouble("the guest does not run".into())),
+        }
+        let text = self.virsh.on_guest("dumpxml", &["--migratable"])?;
+        let document = xml::parse(&text)?;
+        let domain = document.root_element();
+        let uri = self.target_uri();
+        let compared = match attribute(domain, "cpu", "mode") {
+            Some("custom") => {
+                let machine = child(domain, "os").and_then(|os| attribute(os, "type", "machine"));
+                let kind = &self.settings.definition.virtualisation;
+                self.virsh.has_cpu(&uri, &text, kind, machine)
+            }
+            Some("host-passthrough") => {
+                let host = self.virsh.run(HERE, &["capabilities"], "", ANSWER_MAX)?;
+                self.virsh
+                    .compare(&uri, &["cpu-compare", INPUT, "--error"], &host)
+            }
+            _ => self.virsh.run(&uri, &["version"], "", ANSWER_MAX).map(drop),
+        };
+        compared.map_err(|why| Trouble(format!("{uri}: {why}")))
+    }
+}
+
+impl Worker {
+    pub(super) const fn new(machine: Machine, step: Step) -> Self {
+        Self {
+            machine,
+            step,
+            verdict: None,
+        }
+    }
+
+    /// Whether the guest on this host is the copy of this migration, which the resource has not taken over.
+    fn has_copy(&self) -> bool {
+        let own = Holder::Copy(self.machine.migration().to_owned());
+        self.step == Step::Receive && self.machine.notes.is_held_by(&own)
+    }
+}
+
+impl Kind for Worker {
+    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let machine = &self.machine;
+        let checked = |outcome: Outcome| {
+            outcome.map_or_else(|why| Verdict::Refused(why.0), |()| Verdict::Ready)
+        };
+        self.verdict = Some(match self.step {
+            Step::Receive => checked(machine.receive()),
+            Step::Check => checked(machine.can_leave()),
+            Step::Quiet => Verdict::Ready,
+            Step::Send => machine.send(say)?,
+            Step::Cancel => machine
+                .notes
+                .cancel(machine.migration())
+                .map(|()| Verdict::Ready)?,
+            Step::Resume => machine.resume_in_place()?,
+        });
+        Ok(())
+    }
+
+    fn check(&mut self, _: bool) -> Outcome {
+        Ok(())
+    }
+
+    fn remark(&self) -> Option<String> {
+        self.verdict.as_ref().map(Verdict::to_string)
+    }
+
+    fn stop(&mut self, _: &mut dyn FnMut(&str)) -> Outcome {
+        Ok(())
+    }
+
+    fn silence(&mut self) -> Outcome {
+        if !self.has_copy() {
+            return Ok(());
+        }
+        self.machine.qemu.freeze()
+    }
+
+    fn restore(&mut self) -> Outcome {
+        if !self.has_copy() {
+            return Ok(());
+        }
+        self.machine.qemu.thaw()
+    }
+
+    fn clear(&mut self) -> Outcome {
+        if !self.has_copy() {
+            return Ok(());
+        }
+        let _alone = self.machine.notes.lock()?;
+        // The resource may have taken it over meanwhile.
+        if self.has_copy() {
+            self.machine.remove()?;
+            self.machine.notes.let_go();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,130 @@
+//! What libvirt is asked to do, through its own client.
+
+use crate::kinds::errand::{Errand, Heard, Sign};
+use crate::kinds::{Outcome, Place, Trouble};
+use std::ffi::OsStr;
+use std::time::Duration;
+
+/// libvirt on this host.
+pub(super) const HERE: &str = "qemu:///system";
+/// What an ordinary request may take.
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(20);
+/// The longest answer: a definition, or the capabilities of a host.
+const OUTPUT_MAX: usize = 1 << 20;
+/// A libvirt that is silent for eight seconds counts as gone. A guest may be paused for that time.
+const KEEPALIVE: [&str; 4] = ["--keepalive-interval", "2", "--keepalive-count", "3"];
+/// The file from which a command reads its input.
+pub(super) const INPUT: &str = "/dev/stdin";
+
+/// Runs `virsh` for one guest.
+#[derive(Clone)]
+pub(super) struct Virsh {
+    place: Place,
+    guest: String,
+}
+
+impl Virsh {
+    pub(super) fn new(place: &Place, guest: &str) -> Self {
+        Self {
+            place: place.clone(),
+            guest: guest.to_owned(),
+        }
+    }
+
+    /// What this command prints, or libvirt's error.
+    pub(super) fn run(
+        &self,
+        uri: &str,
+        words: &[&str],
+        input: &str,
+        within: Duration,
+    ) -> Result<String, Trouble> {
+        let mut errand = Errand::new(OsStr::new("virsh"), &self.place, within);
+        errand
+            .command()
+            .args(["--quiet", "--connect", uri])
+            .args(KEEPALIVE)
+            .args(words);
+        let mut output = Vec::new();
+        let ended = errand.reading(input.into()).run(&mut |sign| {
+            if let Sign::Words(words) = sign {
+                output.extend_from_slice(words);
+            }
+            if output.len() > OUTPUT_MAX {
+                return Err(Trouble(format!(
+                    "virsh prints more than {OUTPUT_MAX} bytes"
+                )));
+            }
+            Ok(Heard::Words)
+        })?;
+        if ended.status != 0 {
+            return Err(Trouble(cause(&ended.errors, ended.status)));
+        }
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+
+    /// A command about the guest on this host.
+    pub(super) fn on_guest(&self, command: &str, more: &[&str]) -> Result<String, Trouble> {
+        self.on_guest_within(command, more, ANSWER_MAX)
+    }
+
+    pub(super) fn on_guest_within(
+        &self,
+        command: &str,
+        more: &[&str],
+        within: Duration,
+    ) -> Result<String, Trouble> {
+        let words = [&[command, "--domain", &self.guest], more].concat();
+        self.run(HERE, &words, "", within)
+    }
+
+    /// Checks that the hypervisor at `uri` has the CPU and the machine type of this definition.
+    pub(super) fn has_cpu(
+        &self,
+        uri: &str,
+        xml: &str,
+        kind: &str,
+        machine: Option<&str>,
+    ) -> Outcome {
+        let mut words = vec![
+            "hypervisor-cpu-compare",
+            INPUT,
+            "--error",
+            "--virttype",
+            kind,
+        ];
+        words.extend(
+            machine
+                .into_iter()
+                .flat_map(|machine| ["--machine", machine]),
+        );
+        self.compare(uri, &words, xml)
+    }
+
+    /// A comparison of CPUs. Where libvirt has none for the architecture, the start or the migration finds out.
+    pub(super) fn compare(&self, uri: &str, words: &[&str], xml: &str) -> Outcome {
+        match self.run(uri, words, xml, ANSWER_MAX) {
+            Err(why) if !why.0.contains("not supported by the connection driver") => Err(why),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// One of the numbers that `domjobinfo --rawstats` prints.
+    pub(super) fn figure(stats: &str, name: &str) -> Option<u64> {
+        let mut lines = stats.lines().filter_map(|line| line.split_once(':'));
+        lines.find(|(one, _)| *one == name)?.1.trim().parse().ok()
+    }
+}
+
+/// libvirt's own message. The line before it only repeats the command.
+fn cause(errors: &str, status: i32) -> String {
+    let last = errors.rsplit("\nerror: ").next().unwrap_or(errors);
+    let words: Vec<&str> = last
+        .trim_start_matches("error: ")
+        .split_whitespace()
+        .collect();
+    if words.is_empty() {
+        return format!("virsh ended with status {status}");
+    }
+    words.join(" ")
+}

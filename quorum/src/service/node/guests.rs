@@ -1,0 +1,106 @@
+//! What the service reports of guests: the room on its machine, and the progress of migrations.
+
+use super::Service;
+use super::documents::Room;
+use super::telling::happening;
+use crate::kinds::vm::MOVED_LIVE;
+use quorum_core::migration::{Stage, Step, Verdict, group_of_side, source_side};
+use quorum_core::node::Node;
+use quorum_core::placement::{Seen, capacity, taken};
+use quorum_core::resource::News;
+use quorum_core::views::{self, Group, Size};
+
+/// The host keeps this many MiB for itself, and a sixteenth of its memory.
+const KEPT_MIB: u64 = 512;
+/// After its first seconds, the progress of a migration is an event only every so many seconds.
+const EVENT_EVERY: u64 = 10;
+
+/// What this machine has for groups, unless an operator sets something else.
+pub(super) fn size_of_host() -> Size {
+    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let total = super::pulse::memory(&meminfo).map(|memory| memory.total_bytes >> 20);
+    let processors = std::thread::available_parallelism();
+    Size {
+        memory: total.map_or(0, |total| {
+            total.saturating_sub(total / 16 + KEPT_MIB).max(1)
+        }),
+        processors: processors.map_or(0, |count| count.get() as u64),
+    }
+}
+
+/// Whether any group takes room.
+pub(super) fn counts_room(node: &Node) -> bool {
+    let mut groups = node.views().groups.values();
+    groups.any(|group| group.size != Size::default())
+}
+
+pub(super) fn room(node: &Node, seen: &Seen, one: &views::Node) -> Room {
+    let (all, taken) = (capacity(seen, one), taken(node.views(), &one.name));
+    Room {
+        memory_mib: all.memory,
+        memory_taken_mib: taken.memory,
+        processors: all.processors,
+        processors_taken: taken.processors,
+    }
+}
+
+/// What follows "is online on a" for a guest that is moving, or has failed to.
+pub(super) fn moving(node: &Node, group: &Group) -> Option<String> {
+    let here = node.views().nodes.get(group.node()?)?;
+    let Some(open) = &group.migration else {
+        if let Some(to) = &group.target {
+            return Some(format!(", and waits for its turn to move live to {to}"));
+        }
+        let (failure, why) = group.stayed.last().zip(group.stayed_why.as_ref())?;
+        return here
+            .paused
+            .then(|| format!(", and could not move live to {}: {why}", failure.node));
+    };
+    let side = || {
+        node.states()
+            .get(&here.number)?
+            .groups
+            .get(&source_side(&group.name))
+    };
+    let progress = || side()?.said.get(Step::Send.name()).map(String::as_str);
+    let how = match open.stage {
+        Stage::Check => "both nodes are checking that it can",
+        Stage::Quiet => "its other resources are stopping",
+        Stage::Copy => progress().unwrap_or("the copy begins"),
+        Stage::Cancel | Stage::Resume => "the migration is being aborted",
+        Stage::Switched | _ => return None,
+    };
+    Some(format!(", and is moving live to {}: {how}", open.to))
+}
+
+impl Service {
+    /// Writes the events of a migration. False for news that is not about one of its sides.
+    pub(super) fn report_migration(&mut self, news: &News) -> bool {
+        let side = group_of_side(news.group());
+        let (group, node) = (side.unwrap_or(news.group()), self.name_of(self.me));
+        let text = if let News::Says(_, text) = news {
+            let seconds = text
+                .split_once(" s, ")
+                .and_then(|(seconds, _)| seconds.parse::<u64>().ok());
+            let is_due =
+                seconds.is_none_or(|seconds| seconds < EVENT_EVERY || seconds % EVENT_EVERY == 0);
+            if side.is_some() && is_due && !text.is_empty() && Verdict::of(text).is_none() {
+                Some(format!("{group} is leaving {node}: {text}"))
+            } else {
+                text.starts_with(MOVED_LIVE)
+                    .then(|| format!("{group} on {node} {text}"))
+            }
+        } else if let (Some(_), News::Failed(_, why) | News::Failing(_, why)) = (side, news) {
+            Some(format!(
+                "a step of the migration of {group} has failed on {node}, and starts again: {why}"
+            ))
+        } else {
+            None
+        };
+        if let Some(text) = text {
+            self.journal
+                .tell(happening("migration", &[group, &node], text));
+        }
+        side.is_some()
+    }
+}
