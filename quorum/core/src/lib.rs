@@ -15,6 +15,7 @@
 
 pub mod arbitration;
 pub mod change;
+pub mod copies;
 pub mod database;
 mod guards;
 pub mod ids;

@@ -74,6 +74,17 @@ impl<'a> Judge<'a> {
             Verb::SetGroup { group, settings } => self.set_group(group, settings),
             Verb::DeleteGroup { group, yes } => self.delete_group(group, *yes),
             Verb::StartGroup { group } => self.start(group),
+            Verb::StartGroupFrom {
+                group,
+                node,
+                yes,
+                at_ms,
+            } => self.start_from(group, node, *yes, *at_ms),
+            Verb::RecordCopies {
+                group,
+                question,
+                at_ms,
+            } => self.record_copies(group, question, *at_ms),
             Verb::StopGroup { group } => self.stop(group),
             Verb::RestartGroup { group } => self.restart(group),
             Verb::MoveGroup { group, to } => self.move_group(group, to.as_deref()),

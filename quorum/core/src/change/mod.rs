@@ -12,6 +12,7 @@
 
 mod config;
 mod configure;
+mod copies;
 mod disk;
 mod disk_set;
 mod groups;
@@ -172,7 +173,7 @@ impl Change {
             ));
         }
         let judge = Judge::new(newest, seen, position);
-        let effects = judge.effects(&self.verb)?;
+        let mut effects = judge.effects(&self.verb)?;
         if effects.is_empty() {
             return Ok(effects);
         }
@@ -210,6 +211,7 @@ impl Change {
                 Judge::keeps_off_the_set(group, &after)?;
             }
         }
+        effects.extend(judge.keep_records_true(&effects, after.views())?);
         Ok(effects)
     }
 }

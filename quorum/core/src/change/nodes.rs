@@ -131,6 +131,7 @@ impl Judge<'_> {
                 );
                 return Err(refuse(code::REFUSED, text));
             }
+            self.forget_copies_on(&mut edit, name);
             for state in ["evicted", "life", "losses"] {
                 edit.delete(key(&["nodes", name, state]));
             }
@@ -227,15 +228,17 @@ impl Judge<'_> {
         }
         if !yes {
             let there = names(self.groups_on(name).map(|group| &group.name));
+            let copies = self.last_copies_on(name);
             let text = format!(
                 "{name} could not return without a new invitation. Its groups start elsewhere: {there}. \
-                 To confirm, add --yes"
+                 {copies}To confirm, add --yes"
             );
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
         edit.delete(key(&["nodes", name, "fingerprint"]));
         edit.set(key(&["nodes", name, "evicted"]), true);
+        self.forget_copies_on(&mut edit, name);
         let views = self.views();
         let naming = Named::Node(name.to_owned());
         let naming = views.index.naming(&naming);

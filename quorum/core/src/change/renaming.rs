@@ -63,10 +63,10 @@ impl Judge<'_> {
 fn renamed(field: &str, value: &Value, old: &str, new: &str) -> Option<Value> {
     let name = |name: &String| if name == old { new } else { name }.to_owned();
     let renamed = match (field, value) {
-        ("prefer" | "only" | "away_from", Value::List(nodes)) => {
+        ("prefer" | "only" | "away_from" | "current", Value::List(nodes)) => {
             Value::List(nodes.iter().map(name).collect())
         }
-        ("failures" | "stayed", Value::List(failures)) => {
+        ("failures" | "stayed" | "stale", Value::List(failures)) => {
             let failures = failures.iter().map(|text| match text.parse::<Failure>() {
                 Ok(failure) if failure.node == old => {
                     let node = new.to_owned();

@@ -251,6 +251,35 @@ pub enum Verb {
         yes: bool,
     },
 
+    /// The node that has a replicated group names its current copies.
+    #[n(35)]
+    RecordCopies {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The new set, and the record that it replaces.
+        #[n(1)]
+        question: crate::copies::Question,
+        /// The time, in milliseconds since 1970.
+        #[n(2)]
+        at_ms: u64,
+    },
+    /// A replicated group continues from this copy, and what only other copies have is lost.
+    #[n(36)]
+    StartGroupFrom {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The node with the copy.
+        #[n(1)]
+        node: String,
+        /// The caller accepts the loss.
+        #[n(2)]
+        yes: bool,
+        /// The time, in milliseconds since 1970.
+        #[n(3)]
+        at_ms: u64,
+    },
     /// The group has one resource more.
     #[n(40)]
     AddResource {

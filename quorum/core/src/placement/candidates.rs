@@ -29,6 +29,10 @@ pub enum Obstacle {
     Unreached(String, String),
     /// It has too little memory or too few processors left.
     NoRoom(String),
+    /// Its copy of the group's data lacks acknowledged writes.
+    StaleCopy,
+    /// The cluster's log was recovered, so nobody knows whether its copy is current.
+    DoubtedCopy,
 }
 
 /// As words that go behind the node's name.
@@ -38,6 +42,8 @@ impl fmt::Display for Obstacle {
             Self::Offline => f.write_str("is offline"),
             Self::Leaving => f.write_str("is leaving the cluster"),
             Self::Paused => f.write_str("is paused"),
+            Self::StaleCopy => f.write_str("has no current copy of its data"),
+            Self::DoubtedCopy => f.write_str("has a copy of its data that may be stale"),
             Self::NotAllowed => f.write_str("is not one of the group's possible nodes"),
             Self::TypeMissing(kind) => write!(f, "does not have what {kind} needs"),
             Self::DiskIsWith(owner) => {
@@ -93,6 +99,9 @@ impl<'a> Board<'a> {
         }
         if !allows(&group.only, name) && self.stands(Guard::OnlyPossibleNodes) {
             return Some(Obstacle::NotAllowed);
+        }
+        if let Some(why) = self.copy_obstacle(group, name) {
+            return Some(why);
         }
         let missing = group.resources.values().find(|resource| {
             let kind = self.views.types.get(&resource.kind);

@@ -15,6 +15,7 @@
 
 mod board;
 mod candidates;
+mod copies;
 mod disk;
 mod failback;
 mod forecast;

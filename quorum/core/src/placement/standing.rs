@@ -18,6 +18,8 @@ pub enum Wait {
     QuorumDisk(String),
     /// Somebody has said "hands off".
     Hold,
+    /// No node with a current copy of its data is online. These nodes have one.
+    Copy(Vec<String>),
 }
 
 /// How a group stands.
@@ -145,7 +147,7 @@ impl Board<'_> {
 
     fn due(&self, group: &Group) -> State {
         let next = || self.choices(group).first().map(|node| node.name.clone());
-        match self.waits(group) {
+        match self.waits_for_copy(group).or_else(|| self.waits(group)) {
             Some(wait) => State::Waiting(wait),
             None => next().map_or(State::Nowhere, State::Due),
         }
@@ -160,6 +162,17 @@ impl fmt::Display for Wait {
             Self::Node(node) => write!(f, "{node}, which may still be starting"),
             Self::QuorumDisk(node) => write!(f, "the quorum disk, which goes to {node}"),
             Self::Hold => f.write_str("the end of its hold"),
+            Self::Copy(nodes) => match &nodes[..] {
+                [] => f.write_str(
+                    "an operator to choose a copy of its data: none is known to be current",
+                ),
+                [node] => write!(f, "{node}, which has the only current copy of its data"),
+                _ => write!(
+                    f,
+                    "{}, which have the current copies of its data",
+                    nodes.join(" or ")
+                ),
+            },
         }
     }
 }

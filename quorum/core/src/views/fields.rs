@@ -212,6 +212,11 @@ pub(super) const GROUP: &[Field] = &[
     cluster("continues_in", Form::Position),
     cluster("stayed", Form::Failures),
     cluster("stayed_why", Form::Text(TEXT_BYTES_MAX)),
+    cluster("current", Form::Names),
+    cluster("current_at", Form::Position),
+    cluster("current_log", Form::Number(0, i64::MAX)),
+    cluster("stale", Form::Failures),
+    cluster("accepted", Form::Position),
 ];
 
 pub(super) const RESOURCE: &[Field] = &[

@@ -74,6 +74,8 @@ pub struct Group {
     pub moves: Vec<u64>,
     /// It is forgotten as soon as it has stopped.
     pub deleting: bool,
+    /// Which copies of its data are current; none unless it is replicated and has run.
+    pub copies: Option<super::Copies>,
 
     /// Its resources, by name.
     pub resources: BTreeMap<String, Resource>,
@@ -162,6 +164,7 @@ impl Group {
             failures: read.all_parsed("failures")?,
             moves: read.all_parsed("moves")?,
             deleting: read.flag("deleting")?,
+            copies: super::Copies::read(&read)?,
             resources,
         }))
     }

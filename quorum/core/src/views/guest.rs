@@ -111,6 +111,8 @@ impl Group {
         let mut guests = resources.filter(|one| one.kind == GUEST && one.wanted);
         let guest = guests.next().filter(|_| guests.next().is_none())?;
         let is_live = guest.parameters.get("live").is_none_or(|live| live != "no");
+        // Only one node at a time can use replicated data.
+        let is_live = is_live && self.replicated().next().is_none();
         (is_live && guest.needs.is_empty() && !self.is_on_quorum_disk()).then_some(guest)
     }
 

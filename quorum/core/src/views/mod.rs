@@ -12,6 +12,7 @@
 
 mod alert;
 mod cluster;
+mod copies;
 mod days;
 mod disk_set;
 mod fields;
@@ -29,6 +30,7 @@ mod write;
 pub use alert::{Alert, EVENTS, is_chosen};
 pub use cluster::{Cluster, DiskPlace, HandOver, ResourceType};
 pub(crate) use cluster::{DISK, DISK_SINCE, NEXT_DISK};
+pub use copies::Copies;
 pub use days::Days;
 pub use disk_set::DiskSet;
 pub use fields::{By, FILES_BYTES_MAX, Field, Form, fields_of, form_of};

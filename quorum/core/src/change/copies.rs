@@ -1,0 +1,226 @@
+//! Changes to the record of a replicated group, and the changes that would make that record wrong.
+
+use super::code;
+use super::judge::{Judge, Judged, names, refuse};
+use super::moves::{of, send};
+use crate::copies::Question;
+use crate::database::Effect;
+use crate::views::{Copies, Edit, Failure, Group, Object, Resource, Views};
+use std::collections::BTreeSet;
+
+/// The parameters that say where a copy is. With other values the record would be about other data.
+const PLACES: [&str; 4] = ["volume", "minor", "resource", "data"];
+
+impl Judge<'_> {
+    /// The node that has the group names the current copies. Every request gets an entry of its own,
+    /// even for the same set, because that makes all earlier requests void.
+    pub(super) fn record_copies(&self, name: &str, question: &Question, at_ms: u64) -> Judged {
+        let group = self.group(name)?;
+        let refused = |why: &str| Err(refuse(code::REFUSED, format!("{name}: {why}")));
+        let assignment = group.assignment.as_ref();
+        let Some(asker) = assignment.filter(|one| one.at == question.assignment) else {
+            return refused("the node that asks no longer has the group");
+        };
+        let record = group.copies.as_ref();
+        if record.map(|record| record.at) != question.read {
+            return refused("the record of its copies has changed");
+        }
+        let current = &question.current;
+        let is_named = |node: &String| record.is_some_and(|record| record.names(node));
+        let may_add = record.is_none() || is_named(&asker.node);
+        let may_be = |node: &String| {
+            let is_node = self.views().nodes.get(node).is_some_and(|one| !one.evicted);
+            is_named(node) || may_add && is_node && group.has_copy_on(node)
+        };
+        let is_set = !current.is_empty() && current.is_sorted_by(|one, next| one < next);
+        if !is_set || !current.iter().all(may_be) {
+            return refused("these copies cannot be the current ones");
+        }
+        let mut edit = self.edit();
+        self.write_record(&mut edit, group, current, at_ms);
+        Ok(edit.into_effects())
+    }
+
+    /// An operator makes one copy the only current one, and starts the group there.
+    pub(super) fn start_from(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
+        let group = self.free_group(name)?;
+        self.node(node)?;
+        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        if !group.has_copy_on(node) {
+            return refused(format!("{node} keeps no copy of the data of {name}"));
+        }
+        if !self.seen.is_member(node) {
+            return refused(format!("{node} is offline: start it first"));
+        }
+        let record = group.copies.as_ref();
+        let is_doubted = record.is_some_and(|record| record.is_doubted(&self.views().cluster));
+        let runs = group.node().filter(|on| self.seen.is_member(on));
+        if let Some(on) = runs.filter(|_| group.failed.is_none() && !is_doubted) {
+            if on == node {
+                return self.start(name);
+            }
+            return refused(format!(
+                "{name} is on {on}, which has a current copy. To move it: qctl group move {name} {node}. \
+                 To give up that copy, first: qctl group stop {name}"
+            ));
+        }
+        let mut effects = self.start(name)?;
+        if !yes {
+            let loss = loss(group, node, is_doubted, at_ms);
+            return refused(format!(
+                "{loss} Every other copy is overwritten with the one on {node}. To accept that, add --yes"
+            ));
+        }
+        let started = self.database.with(&effects);
+        let mut edit = Edit::new(&started);
+        self.write_record(&mut edit, group, &[node.to_owned()], at_ms);
+        edit.set(of(group, "accepted"), self.position.to_string());
+        if group.assignment.is_some() {
+            send(&mut edit, group, node);
+        }
+        effects.extend(edit.into_effects());
+        Ok(effects)
+    }
+
+    fn write_record(&self, edit: &mut Edit<'_>, group: &Group, current: &[String], at_ms: u64) {
+        let record = group.copies.iter();
+        let since_now = |node: &String| Failure {
+            at_ms,
+            node: node.clone(),
+        };
+        let stale = record.flat_map(|one| {
+            let earlier = one.stale.iter().cloned();
+            earlier.chain(one.current.iter().map(since_now))
+        });
+        let is_stale = |one: &Failure| {
+            !current.contains(&one.node) && self.views().nodes.contains_key(&one.node)
+        };
+        let stale: Vec<String> = stale.filter(is_stale).map(|one| one.to_string()).collect();
+        if stale.is_empty() {
+            edit.delete(of(group, "stale"));
+        } else {
+            edit.set(of(group, "stale"), stale);
+        }
+        edit.set(of(group, "current"), current.to_vec());
+        edit.set(of(group, "current_at"), self.position.to_string());
+        let recovered_ms = self.views().cluster.disk_since.recovered_ms;
+        if recovered_ms != 0 {
+            let recovered_ms = i64::try_from(recovered_ms).unwrap_or(i64::MAX);
+            edit.set(of(group, "current_log"), recovered_ms);
+        } else {
+            edit.delete(of(group, "current_log"));
+        }
+    }
+
+    /// The machine of this name is gone, and another one may get the name.
+    pub(super) fn forget_copies_on(&self, edit: &mut Edit<'_>, node: &str) {
+        for group in self.views().groups.values() {
+            if let Some(record) = group.copies.as_ref().filter(|record| record.names(node)) {
+                self.forget(edit, of(group, "current"), &record.current, node);
+                edit.set(of(group, "current_at"), self.position.to_string());
+            }
+        }
+    }
+
+    /// A sentence about the groups whose only current copy is on this node; empty without any.
+    pub(super) fn last_copies_on(&self, node: &str) -> String {
+        let is_last = |group: &&Group| group.copies.iter().any(|one| one.current == [node]);
+        let groups = self.views().groups.values().filter(is_last);
+        let groups: Vec<&String> = groups.map(|group| &group.name).collect();
+        if groups.is_empty() {
+            return String::new();
+        }
+        format!("It has the only current copy of: {}. ", names(groups))
+    }
+
+    /// Refuses effects after which a record would be wrong. Returns the effects that delete the
+    /// records of groups which are no longer replicated.
+    pub(super) fn keep_records_true(&self, effects: &[Effect], after: &Views) -> Judged {
+        let objects = effects.iter().filter_map(|effect| {
+            let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
+            Object::of(key)
+        });
+        let mut edit = self.edit();
+        for object in objects.collect::<BTreeSet<Object>>() {
+            let Object::Group(name) = object else {
+                continue;
+            };
+            let Some(group) = after.groups.get(&name) else {
+                continue;
+            };
+            let before = self.views().groups.get(&name);
+            check(before, group).map_err(|text| refuse(code::REFUSED, text))?;
+            if group.copies.is_some() && group.replicated().next().is_none() {
+                for key in Copies::KEYS {
+                    edit.delete(of(group, key));
+                }
+            }
+        }
+        Ok(edit.into_effects())
+    }
+}
+
+/// What is lost when the group continues from this node's copy.
+fn loss(group: &Group, node: &str, is_doubted: bool, at_ms: u64) -> String {
+    let name = &group.name;
+    let Some(record) = &group.copies else {
+        return format!("{name} has never run.");
+    };
+    if is_doubted {
+        return format!(
+            "the cluster's log was recovered, so the copy of {name} on {node} may be stale. What only \
+             other copies have is lost."
+        );
+    }
+    if record.names(node) {
+        return format!("the copy of {name} on {node} is recorded as current.");
+    }
+    let current = names(&record.current);
+    let since = record.stale.iter().find(|one| one.node == node);
+    let since = since.map_or("has never been current".to_owned(), |since| {
+        match at_ms.saturating_sub(since.at_ms) / 1000 {
+            seconds @ 0..120 => format!("became stale {seconds} s ago"),
+            seconds @ 120..7200 => format!("became stale {} min ago", seconds / 60),
+            seconds => format!("became stale {} h ago", seconds / 3600),
+        }
+    });
+    format!(
+        "the copy of {name} on {node} {since} (current: {current}). Every write that it lacks is lost \
+         for good."
+    )
+}
+
+fn check(before: Option<&Group>, after: &Group) -> Result<(), String> {
+    let name = &after.name;
+    let is_mirrored = after.replicated().any(|one| one.kind == "mirror");
+    if is_mirrored && !(1..=2).contains(&after.only.len()) {
+        return Err(format!(
+            "a mirror has two nodes, which {name} has to name: --only a,b, or qctl group set {name} only=a,b"
+        ));
+    }
+    let Some((before, record)) = before.zip(after.copies.as_ref()) else {
+        return Ok(());
+    };
+    let is_same = |old: &Resource, new: &Resource| {
+        let is_kept = |place: &&str| old.parameters.get(*place) == new.parameters.get(*place);
+        old.is_replicated() && old.kind == new.kind && PLACES.iter().all(is_kept)
+    };
+    for new in after.replicated() {
+        let old = before.resources.get(&new.name);
+        if !old.is_some_and(|old| is_same(old, new)) {
+            return Err(format!(
+                "{name}.{} would have other data than the copies that are recorded for {name}. Create \
+                 another group for it",
+                new.name
+            ));
+        }
+    }
+    let keeps_one = record.current.iter().any(|node| after.has_copy_on(node));
+    if before.only != after.only && !record.current.is_empty() && !keeps_one {
+        return Err(format!(
+            "{name} would have no node with a current copy. Keep one of: {}",
+            names(&record.current)
+        ));
+    }
+    Ok(())
+}
