@@ -13,6 +13,7 @@
 //! |---|---|
 //! | contenders for a disk | [`arbitration`] |
 //! | whole clusters | [`cluster`] |
+//! | a replicated group | [`copies`] |
 //!
 //! The same seed gives the same run on every machine. Nothing here reads a clock, a file or anything random.
 
@@ -24,6 +25,7 @@
 pub mod arbitration;
 pub mod clock;
 pub mod cluster;
+pub mod copies;
 pub mod host;
 pub mod network;
 pub mod phases;

@@ -143,6 +143,12 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
             group: name()?,
             yes,
         },
+        ("group", "start") if words.option("from").is_some() => Verb::StartGroupFrom {
+            group: name()?,
+            node: words.option("from").unwrap_or_default().into(),
+            yes,
+            at_ms: 0,
+        },
         ("group", "start") => Verb::StartGroup { group: name()? },
         ("group", "stop") => Verb::StopGroup { group: name()? },
         ("group", "restart") => Verb::RestartGroup { group: name()? },

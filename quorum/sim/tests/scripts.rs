@@ -1,6 +1,7 @@
 //! Worlds that are told step by step: each script is one behaviour, by its name.
 
 mod migrations;
+mod replicated;
 mod whole;
 mod worlds;
 
@@ -8,6 +9,10 @@ use quorum_core::arbitration::Guards;
 use std::path::Path;
 
 fn run(path: &Path) {
+    if path.components().any(|part| part.as_os_str() == "copies") {
+        let mut script = quorum_sim::copies::script::Script::default();
+        return goldenscript::run(&mut script, path).expect("the script runs as written");
+    }
     let written = std::fs::read_to_string(path).expect("the script is there");
     let is_cluster = path.components().any(|part| part.as_os_str() == "cluster");
     let has_guest = path.components().any(|part| part.as_os_str() == "guests");

@@ -1,0 +1,183 @@
+//! One copy of one resource, and what replication does between the copies of a resource.
+
+use quorum_core::copies::{Data, Link, Look, Role};
+use quorum_core::ids::Position;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The numbers of writes.
+pub(super) type Writes = BTreeSet<u32>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Copy {
+    pub(super) data: Data,
+    pub(super) writes: Writes,
+    pub(super) role: Role,
+    /// The node that it follows.
+    pub(super) source: Option<String>,
+    pub(super) is_connected: bool,
+    /// It has everything that its source has.
+    pub(super) is_level: bool,
+    /// The copies that its writes wait for.
+    pub(super) awaited: BTreeSet<String>,
+    /// The writes that it has taken and not acknowledged.
+    pub(super) pending: Writes,
+    pub(super) wants_promotion: bool,
+}
+
+impl Copy {
+    pub(super) fn empty() -> Self {
+        Self {
+            data: Data::Empty,
+            writes: Writes::new(),
+            role: Role::Apart,
+            source: None,
+            is_connected: false,
+            is_level: false,
+            awaited: BTreeSet::new(),
+            pending: Writes::new(),
+            wants_promotion: false,
+        }
+    }
+
+    fn takes_from(&self, primary: &str) -> bool {
+        self.is_connected && self.source.as_deref() == Some(primary)
+    }
+}
+
+/// The copies of one resource, by their nodes.
+#[derive(Clone, Debug)]
+pub(super) struct Resource {
+    pub(super) copies: BTreeMap<String, Copy>,
+    pub(super) acknowledged: Writes,
+    /// A standby stays whole while it catches up, and lags unless writes wait for it.
+    pub(super) ships_log: bool,
+    last: u32,
+}
+
+impl Resource {
+    pub(super) fn new(nodes: &[String], ships_log: bool) -> Self {
+        let copies = nodes.iter().map(|node| (node.clone(), Copy::empty()));
+        Self {
+            copies: copies.collect(),
+            acknowledged: Writes::new(),
+            ships_log,
+            last: 0,
+        }
+    }
+
+    pub(super) fn copy(&mut self, node: &str) -> &mut Copy {
+        self.copies.get_mut(node).expect("each node has a copy")
+    }
+
+    pub(super) fn look(&self, node: &str) -> Look {
+        let own = &self.copies[node];
+        let link = |(name, other): (&String, &Copy)| {
+            let works = other.takes_from(node) && other.data == Data::Whole;
+            let link = match (own.awaited.contains(name), works) {
+                (true, false) => Link::Lost,
+                (true, true) if other.is_level => Link::Current,
+                (true, true) => Link::Awaited,
+                (false, true) if other.is_level || self.ships_log => Link::Ready,
+                (false, _) => Link::Apart,
+            };
+            (name.clone(), link)
+        };
+        let others = self.copies.iter().filter(|(name, _)| *name != node);
+        let others = others.filter(|_| own.role == Role::Primary);
+        Look {
+            data: own.data,
+            role: own.role,
+            wants_promotion: own.wants_promotion,
+            links: others.map(link).collect(),
+        }
+    }
+
+    /// Breaks every connection of this copy.
+    pub(super) fn disconnect(&mut self, node: &str) {
+        for (name, copy) in &mut self.copies {
+            if name == node || copy.source.as_deref() == Some(node) {
+                (copy.is_connected, copy.is_level) = (false, false);
+            }
+        }
+    }
+
+    pub(super) fn part(&mut self, node: &str) {
+        self.disconnect(node);
+        let copy = self.copy(node);
+        (copy.role, copy.source) = (Role::Apart, None);
+        copy.pending.clear();
+    }
+
+    pub(super) fn follow(&mut self, node: &str, primary: &str, assignment: Position) {
+        self.part(node);
+        let copy = self.copy(node);
+        copy.role = Role::Follows(Some(assignment));
+        copy.source = Some(primary.to_owned());
+        if copy.data == Data::Failed {
+            copy.data = Data::Empty;
+            copy.writes.clear();
+        }
+    }
+
+    /// Connects a standby, or finishes filling a connected one. Returns what has happened.
+    pub(super) fn catch_up(&mut self, node: &str) -> Option<&'static str> {
+        let source = self.copies[self.copies[node].source.as_ref()?].clone();
+        let stays_whole = self.ships_log || source.awaited.contains(node);
+        let copy = self.copy(node);
+        let can_fill = source.role == Role::Primary && source.data == Data::Whole;
+        if !can_fill || copy.is_level || copy.data == Data::Failed {
+            return None;
+        }
+        if std::mem::replace(&mut copy.is_connected, true) {
+            (copy.writes, copy.data, copy.is_level) = (source.writes, Data::Whole, true);
+            return Some("has caught up");
+        }
+        if !stays_whole || !copy.writes.is_subset(&source.writes) {
+            copy.data = Data::Partial;
+        }
+        Some("is connected")
+    }
+
+    /// One write on this primary. Returns the nodes that have it, if it is acknowledged.
+    pub(super) fn write(&mut self, node: &str, waits: bool) -> Option<Vec<String>> {
+        self.last += 1;
+        let (write, ships_log) = (self.last, self.ships_log);
+        let awaited = self.copies[node].awaited.clone();
+        let mut have = Vec::new();
+        for (name, copy) in &mut self.copies {
+            let is_sent = copy.takes_from(node) && copy.is_level;
+            if copy.data == Data::Failed || name != node && !is_sent {
+                continue;
+            }
+            if name != node && ships_log && !awaited.contains(name) {
+                copy.is_level = false;
+            } else {
+                copy.writes.insert(write);
+                have.push(name.clone());
+            }
+        }
+        // DRBD does not wait for a peer that reports a failed disk.
+        let has_failed = |name: &String| {
+            let copy = &self.copies[name];
+            copy.data == Data::Failed && copy.takes_from(node)
+        };
+        let is_done = |name: &String| !waits || have.contains(name) || has_failed(name);
+        let is_acknowledged = awaited.iter().all(is_done);
+        if have.is_empty() {
+            // With no disk at all the write fails, and so do those that waited.
+            self.copy(node).pending.clear();
+            return None;
+        }
+        self.copy(node).pending.insert(write);
+        if !is_acknowledged {
+            return None;
+        }
+        let pending = std::mem::take(&mut self.copy(node).pending);
+        self.acknowledged.extend(pending);
+        Some(have)
+    }
+
+    pub(super) fn is_complete(&self, node: &str) -> bool {
+        self.acknowledged.is_subset(&self.copies[node].writes)
+    }
+}

@@ -1,0 +1,170 @@
+//! Worlds from a seed: faults between any two steps, then healing, after which all copies have to
+//! become current.
+//!
+//! The faults are power losses, cut links between copies, nodes that the cluster does not hear, leases
+//! that end, restarts of services and resources, disks that fail or are replaced, questions and answers
+//! that are late, lost, repeated or abandoned, and owners that die with entries that are not durable.
+//! Operators move, stop and start the group, and accept losses.
+
+use super::owner::GROUP;
+use super::world::{Shape, World};
+use crate::rng::Rng;
+use quorum_core::change::Verb;
+use quorum_core::copies::Data;
+
+/// The events of one world before it heals.
+const EVENTS: u32 = 1500;
+
+/// What has happened in a world.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Tally {
+    /// The writes that were acknowledged and are still there.
+    pub writes: usize,
+    /// The promotions.
+    pub promotions: u64,
+    /// The faults.
+    pub faults: u64,
+}
+
+/// Plays the world of this seed.
+///
+/// # Errors
+/// The property that was broken.
+pub fn run(seed: u64, shape: Shape) -> Result<Tally, String> {
+    let (mut rng, mut world) = (Rng(seed), World::new(shape));
+    let (fault_per_mille, mut faults) = (5 + rng.below(60), 0);
+    // Most worlds keep their disks, so that they never need an operator.
+    let loses_disks = rng.chance(300);
+    for event in 0..EVENTS {
+        let names = world.names();
+        let name = &names[pick(&mut rng, names.len())];
+        let index = pick(&mut rng, shape.resources);
+        if rng.chance(fault_per_mille) {
+            faults += 1;
+            fault(&mut world, &mut rng, name, index, loses_disks);
+        } else {
+            progress(&mut world, &mut rng, name, index);
+        }
+        world.owner.clock.wall_ms += 60_000;
+        world.check();
+        if let Some(broken) = world.violations.first() {
+            return Err(format!("seed {seed}, event {event}: {broken}"));
+        }
+    }
+    heal(&mut world).map_err(|why| format!("seed {seed}, after healing: {why}"))?;
+    Ok(Tally {
+        writes: world
+            .resources
+            .iter()
+            .map(|one| one.acknowledged.len())
+            .sum(),
+        promotions: world.promotions,
+        faults,
+    })
+}
+
+fn pick(rng: &mut Rng, count: usize) -> usize {
+    usize::try_from(rng.below(count as u64)).unwrap_or_default()
+}
+
+fn progress(world: &mut World, rng: &mut Rng, name: &str, index: usize) {
+    match rng.below(40) {
+        0..8 => drop(world.step(name)),
+        8..14 => drop(world.write(name, index)),
+        14..20 => drop(world.catch_up(name, index)),
+        20..25 => world.read(name),
+        25..28 if !world.questions.is_empty() => {
+            let any = pick(rng, world.questions.len());
+            world.deliver(any);
+        }
+        28..31 => world.flush(),
+        31..34 if !world.answers.is_empty() => {
+            let any = pick(rng, world.answers.len());
+            world.hear(any);
+            if rng.chance(800) {
+                world.answers.remove(any);
+            }
+        }
+        34..36 => drop(world.plan()),
+        36 => world.expire(name),
+        37 => world.join(name),
+        38 => world.node(name).is_cut = false,
+        39 if rng.chance(300) => world.give_up(name),
+        _ => {}
+    }
+}
+
+fn fault(world: &mut World, rng: &mut Rng, name: &str, index: usize, loses_disks: bool) {
+    let (group, node) = (GROUP.to_owned(), name.to_owned());
+    match rng.below(22) {
+        0..4 => world.take_power(name),
+        4..7 => world.cut(name),
+        7..9 => world.isolate(name),
+        9 => world.resources[index].disconnect(name),
+        10 => world.restart_service(name),
+        11 => world.restart_resource(name, index),
+        12 => world.owner.succeed(),
+        13 => world.questions.clear(),
+        14 => world.answers.clear(),
+        15 => world.names().iter().for_each(|one| world.take_power(one)),
+        16 => {
+            let to = Some(node);
+            drop(world.command(Verb::MoveGroup { group, to }));
+        }
+        17 if rng.chance(300) => drop(world.command(Verb::StopGroup { group })),
+        17 | 18 => drop(world.command(Verb::StartGroup { group })),
+        19 if loses_disks => world.fail_disk(name, index),
+        20 if loses_disks => world.replace_disks(name),
+        21 if loses_disks => drop(world.command(start_from(node))),
+        _ => {}
+    }
+}
+
+fn start_from(node: String) -> Verb {
+    Verb::StartGroupFrom {
+        group: GROUP.into(),
+        node,
+        yes: true,
+        at_ms: 0,
+    }
+}
+
+fn heal(world: &mut World) -> Result<(), String> {
+    let group = || GROUP.to_owned();
+    for name in world.names() {
+        world.node(&name).is_cut = false;
+        world.join(&name);
+    }
+    // Failures on a node count against it for an hour.
+    for _ in 0..3 {
+        world.owner.clock.wall_ms += 7 * 3_600_000;
+        if world.group().is_some_and(|one| !one.wanted) {
+            world.command(Verb::StartGroup { group: group() })?;
+        }
+        world.settle();
+    }
+    let is_whole = |name: &String| {
+        let mut resources = world.resources.iter();
+        resources.all(|one| one.copies[name].data == Data::Whole)
+    };
+    let record = world.group().and_then(|one| one.copies.as_ref());
+    if record.is_none() && world.promotions == 0 && world.summary().contains("I/O error") {
+        // The disks have failed before the group had any data.
+        return Ok(());
+    }
+    if record.is_some_and(|record| !record.current.iter().any(is_whole)) {
+        // No current copy is left, so an operator has to choose another.
+        let Some(whole) = world.names().into_iter().find(is_whole) else {
+            return world.violations.pop().map_or(Ok(()), Err);
+        };
+        world.command(Verb::StopGroup { group: group() })?;
+        world.settle();
+        world.command(start_from(whole))?;
+        world.settle();
+    }
+    match world.violations.pop() {
+        Some(broken) => Err(broken),
+        None if world.is_well() => Ok(()),
+        None => Err(world.summary()),
+    }
+}

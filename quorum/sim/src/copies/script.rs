@@ -1,0 +1,148 @@
+//! The scripts under `testscripts/copies`. Members read the durable database before each command.
+//!
+//! ```text
+//! copies N [resources=N] [--postgresql] [--new]   db runs on a with N current copies, or has never run
+//! step N                    the steward of this node takes one step
+//! deliver N [--oldest]      the owner judges this node's newest question, or its oldest
+//! flush                     the log makes everything durable
+//! hear N [--oldest]         this node's newest answer arrives, or its oldest, perhaps not for the first time
+//! record N                  step, deliver, flush and hear
+//! plan                      one round of the planner, which becomes durable
+//! catch-up N                its standby connects, or finishes catching up
+//! write N                   a client writes there
+//! settle                    everything happens that needs no person; prints the result
+//! cut N | mend N            the link between its copy and the others
+//! isolate N | expire N      the cluster does not hear it; its lease is over
+//! off N… | on N…            its power; `off` also ends its lease, and `on` gives it a new one
+//! restart N | give-up N     its service restarts; it stops waiting for an answer
+//! disk-fails N | new-disk N
+//! owner-dies                with the entries that are not durable
+//! recover N                 an operator recovers the log from this node's database
+//! qctl NOUN VERB …          an operator's command
+//! ```
+//!
+//! `--resource:N` chooses another resource than the first.
+
+use super::world::{Shape, World, set};
+use crate::typed::{Words, verb};
+use goldenscript::{Command, Context};
+use std::error::Error;
+
+/// Plays one script.
+#[derive(Debug, Default)]
+pub struct Script(Option<World>);
+
+impl goldenscript::Runner for Script {
+    type Command = Command;
+
+    fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
+        let words = Words::of(command);
+        if command.name == "copies" {
+            self.0 = Some(begin(&words)?);
+            return Ok(String::new());
+        }
+        let world = self.0.as_mut().ok_or("a script begins with `copies`")?;
+        world.names().iter().for_each(|name| world.read(name));
+        let lines = play(world, &command.name, &words)?;
+        world.check();
+        if let Some(broken) = world.violations.first() {
+            return Err(broken.as_str().into());
+        }
+        Ok(lines.into_iter().map(|line| line + "\n").collect())
+    }
+}
+
+fn begin(words: &Words) -> Result<World, Box<dyn Error>> {
+    let resources = words.settings.first().map(|one| one.value.parse());
+    let mut world = World::new(Shape {
+        copies: words.at(0)?.parse()?,
+        resources: resources.transpose()?.unwrap_or(1),
+        ships_log: words.has("--postgresql"),
+        writes_wait: true,
+    });
+    if !words.has("--new") {
+        world.settle();
+    }
+    Ok(world)
+}
+
+fn play(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, Box<dyn Error>> {
+    let name = words.at(0).unwrap_or_default();
+    let index: usize = words.option("resource").unwrap_or("0").parse()?;
+    let of_node = |all: &[super::owner::Answer]| {
+        let mut found = all.iter().enumerate().filter(|(_, one)| one.node == name);
+        let found = if words.has("--oldest") {
+            found.next()
+        } else {
+            found.next_back()
+        };
+        found.map(|(index, _)| index)
+    };
+    let or = |line: Option<String>, what: &str| Ok(vec![line.unwrap_or(format!("{name} {what}"))]);
+    match command {
+        "step" => return or(world.step(name), "does nothing"),
+        "deliver" => {
+            let line = of_node(&world.questions).map(|index| world.deliver(index));
+            return or(line, "has asked nothing");
+        }
+        "hear" => {
+            let Some(index) = of_node(&world.answers) else {
+                return or(None, "gets no answer");
+            };
+            let is_entry = world.answers[index].entry.is_some();
+            let lines = world.hear(index);
+            let line = (!lines.is_empty()).then(|| lines.join("; "));
+            let what = if is_entry { "an entry" } else { "a refusal" };
+            return or(line, &format!("hears of {what}, which allows no step"));
+        }
+        "record" => {
+            let mut lines = Vec::new();
+            for command in ["step", "deliver", "flush", "hear"] {
+                lines.extend(play(world, command, words)?);
+            }
+            return Ok(lines);
+        }
+        "plan" => {
+            let mut lines = world.plan();
+            world.flush();
+            if lines.is_empty() {
+                lines.push(format!("no order: {}", world.summary()));
+            }
+            return Ok(lines);
+        }
+        "catch-up" => return or(world.catch_up(name, index), "does not catch up"),
+        "write" => {
+            return Ok(vec![match world.write(name, index) {
+                Ok(have) => format!("{name} acknowledges a write that {} has", set(&have)),
+                Err(why) => format!("{name} {why}"),
+            }]);
+        }
+        "settle" => {
+            world.settle();
+            return Ok(vec![world.summary()]);
+        }
+        "qctl" => {
+            let refused = world.command(verb(words)?).err();
+            world.flush();
+            return Ok(Vec::from_iter(refused.map(|why| format!("refused: {why}"))));
+        }
+        "off" => words.plain.iter().for_each(|name| {
+            world.take_power(name);
+            world.expire(name);
+        }),
+        "on" => words.plain.iter().for_each(|name| world.join(name)),
+        "flush" => world.flush(),
+        "cut" => world.cut(name),
+        "mend" => world.node(name).is_cut = false,
+        "isolate" => world.isolate(name),
+        "expire" => world.expire(name),
+        "restart" => world.restart_service(name),
+        "give-up" => world.give_up(name),
+        "disk-fails" => world.fail_disk(name, index),
+        "new-disk" => world.replace_disks(name),
+        "owner-dies" => world.owner.succeed(),
+        "recover" => world.recover(name),
+        other => return Err(format!("unknown command {other}").into()),
+    }
+    Ok(Vec::new())
+}

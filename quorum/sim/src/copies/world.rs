@@ -1,0 +1,558 @@
+//! The nodes of a replicated group, and every event that can happen to them. Each returns what has
+//! happened, in words.
+
+use super::copy::{Copy, Resource};
+use super::owner::{Answer, GROUP, Owner};
+use quorum_core::change::{NewResource, Setting, Verb};
+use quorum_core::copies::{Data, Duty, Others, Role, Step, Steward};
+use quorum_core::database::Database;
+use quorum_core::ids::Position;
+use quorum_core::placement::{FailureSeen, NodeSeen, Seen, state_of};
+use quorum_core::views::{Assignment, Group};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// What a world consists of.
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    /// The number of nodes, each with a copy: 2 to 5.
+    pub copies: usize,
+    /// The number of replicated resources in the group.
+    pub resources: usize,
+    /// Copies behave like PostgreSQL's standbys, and otherwise like DRBD's.
+    pub ships_log: bool,
+    /// Writes wait for a lost copy. A world without this shows that the checks notice a loss.
+    pub writes_wait: bool,
+}
+
+/// How a node stands with the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reach {
+    Member,
+    /// It is not heard, and its lease still runs.
+    Unheard,
+    /// Its lease is over, so what it runs is frozen.
+    Expired,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    pub(super) is_on: bool,
+    pub(super) reach: Reach,
+    /// The link between its copies and the others is cut.
+    pub(super) is_cut: bool,
+    database: Database,
+    steward: Steward,
+    life: u32,
+    ticket: u32,
+    /// The assignment whose resources run or start here.
+    runs: Option<Position>,
+    stopped: Option<Position>,
+    failed: Option<FailureSeen>,
+    /// The last accepted loss that its copies have followed. It is on its disk.
+    history: Option<Position>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct World {
+    shape: Shape,
+    pub(super) owner: Owner,
+    pub(super) nodes: BTreeMap<String, Node>,
+    pub(super) resources: Vec<Resource>,
+    /// Questions on their way, the oldest first. They outlive their senders.
+    pub(super) questions: Vec<Answer>,
+    /// Answers on their way. They can arrive more than once.
+    pub(super) answers: Vec<Answer>,
+    /// The last accepted loss whose copy has been promoted.
+    forgiven: Option<Position>,
+    pub(super) promotions: u64,
+    pub(super) violations: Vec<String>,
+}
+
+impl World {
+    /// A cluster with a group that has never run.
+    pub(super) fn new(shape: Shape) -> Self {
+        let names = ["a", "b", "c", "d", "e"].into_iter().take(shape.copies);
+        let names: Vec<String> = names.map(str::to_owned).collect();
+        let node = Node {
+            is_on: true,
+            reach: Reach::Member,
+            is_cut: false,
+            database: Database::new(),
+            steward: Steward::default(),
+            life: 0,
+            ticket: 0,
+            runs: None,
+            stopped: None,
+            failed: None,
+            history: None,
+        };
+        let nodes = names.iter().map(|name| (name.clone(), node.clone()));
+        let mut world = Self {
+            shape,
+            owner: Owner::new(),
+            nodes: nodes.collect(),
+            resources: vec![Resource::new(&names, shape.ships_log); shape.resources],
+            questions: Vec::new(),
+            answers: Vec::new(),
+            forgiven: None,
+            promotions: 0,
+            violations: Vec::new(),
+        };
+        let admit = |node: &String| Verb::AdmitNode {
+            node: node.clone(),
+            fingerprint: node.clone(),
+            addresses: Vec::new(),
+            replaces: false,
+        };
+        let resource = |index| NewResource {
+            name: format!("data{index}"),
+            kind: "postgresql".into(),
+            settings: Vec::new(),
+        };
+        let create = Verb::CreateGroup {
+            group: GROUP.into(),
+            settings: vec![Setting::new("moves_max", "60")],
+            resources: (0..shape.resources).map(resource).collect(),
+        };
+        for verb in names.iter().map(admit).chain([create]) {
+            let made = world.owner.judge(verb, &Seen::default());
+            made.expect("a world can be set up");
+        }
+        world.flush();
+        world
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        self.nodes.keys().cloned().collect()
+    }
+
+    pub(super) fn node(&mut self, name: &str) -> &mut Node {
+        self.nodes.get_mut(name).expect("there is such a node")
+    }
+
+    pub(super) fn group(&self) -> Option<&Group> {
+        self.owner.durable.views().groups.get(GROUP)
+    }
+
+    fn seen(&self) -> Seen {
+        let mut seen = Seen {
+            owner: "witness".into(),
+            ..Seen::default()
+        };
+        for (name, node) in &self.nodes {
+            let one = NodeSeen {
+                member: node.reach == Reach::Member,
+                end_is_over: node.reach == Reach::Expired,
+                ..NodeSeen::default()
+            };
+            seen.nodes.insert(name.clone(), one);
+            if node.reach != Reach::Member {
+                continue;
+            }
+            let group = seen.groups.entry(GROUP.into()).or_default();
+            group.stopped = group.stopped.max(node.stopped);
+            group.failed = node.failed.clone().or(group.failed.take());
+            if self.is_primary(name) {
+                group.online = group.online.max(node.runs);
+                group.online_for = Duration::MAX;
+            }
+        }
+        seen
+    }
+
+    fn is_primary(&self, node: &str) -> bool {
+        let mut resources = self.resources.iter();
+        resources.all(|resource| resource.copies[node].role == Role::Primary)
+    }
+
+    /// A member reads the durable database, and starts or stops the group's resources by it.
+    pub(super) fn read(&mut self, name: &str) {
+        let durable = self.owner.durable.clone();
+        let node = self.node(name);
+        if node.reach != Reach::Member {
+            return;
+        }
+        node.database = durable;
+        let group = node.database.views().groups.get(GROUP);
+        let mine = group.and_then(|group| group.assignment.clone());
+        let mine = mine.filter(|one| one.node == name);
+        let wanted = mine.as_ref().filter(|one| !one.released).map(|one| one.at);
+        let before = std::mem::replace(&mut node.runs, wanted);
+        node.stopped = mine.as_ref().filter(|one| one.released).map(|one| one.at);
+        if before == wanted {
+            return;
+        }
+        node.failed = None;
+        for resource in &mut self.resources {
+            // A primary that has lost the group is left to the steward.
+            if mine.is_some() && resource.copies[name].role == Role::Primary {
+                resource.part(name);
+            }
+            resource.copy(name).wants_promotion = wanted.is_some();
+        }
+    }
+
+    fn duty(&self, name: &str) -> Option<Duty> {
+        let node = &self.nodes[name];
+        let views = node.database.views();
+        let group = views.groups.get(GROUP)?;
+        let record = group.copies.as_ref();
+        let is_present = |(other, node): &(&String, &Node)| {
+            *other != name && node.is_on && group.has_copy_on(other)
+        };
+        let present = self.nodes.iter().filter(is_present);
+        let mut duty = Duty::default();
+        name.clone_into(&mut duty.me);
+        duty.assignment.clone_from(&group.assignment);
+        duty.record.clone_from(&group.copies);
+        duty.is_doubted = record.is_some_and(|one| one.is_doubted(&views.cluster));
+        duty.is_forced = record.is_some_and(|one| one.accepted != node.history);
+        duty.is_fresh = node.reach != Reach::Expired;
+        duty.present = present.map(|(other, _)| other.clone()).collect();
+        duty.others = Others::Empty;
+        Some(duty)
+    }
+
+    /// The steward of this node takes one step.
+    pub(super) fn step(&mut self, name: &str) -> Option<String> {
+        let duty = self.duty(name).filter(|_| self.nodes[name].is_on)?;
+        let looks: Vec<_> = self.resources.iter().map(|one| one.look(name)).collect();
+        let step = self.node(name).steward.next(&duty, &looks)?;
+        Some(self.carry_out(name, &duty, step))
+    }
+
+    fn carry_out(&mut self, name: &str, duty: &Duty, step: Step) -> String {
+        let accepted = duty.record.as_ref().and_then(|record| record.accepted);
+        match step {
+            Step::Ask(question) => {
+                let node = self.node(name);
+                node.ticket += 1;
+                let text = format!("{name} asks for {}", set(&question.current));
+                let question = Answer {
+                    node: name.to_owned(),
+                    life: node.life,
+                    ticket: node.ticket,
+                    question,
+                    entry: None,
+                };
+                self.questions.push(question);
+                text
+            }
+            Step::Create(index) => {
+                self.resources[index].copy(name).data = Data::Whole;
+                format!("{name} creates the data")
+            }
+            Step::Follow(index) => {
+                let Assignment { node, at, .. } = duty.assignment.clone().expect("it has one");
+                self.resources[index].follow(name, &node, at);
+                self.node(name).history = accepted;
+                format!("{name} follows {node}")
+            }
+            Step::Part(index) => {
+                self.resources[index].part(name);
+                format!("{name} drops its connections")
+            }
+            Step::WaitFor(index, awaited) => {
+                let text = format!("{name}'s writes wait for {}", set(&awaited));
+                self.resources[index].copy(name).awaited = awaited;
+                text
+            }
+            Step::Promote(index) => self.promote(name, index, duty),
+            Step::Refuse(index, why) => {
+                self.resources[index].copy(name).wants_promotion = false;
+                let node = self.node(name);
+                node.failed = node.runs.map(|assignment| FailureSeen {
+                    assignment,
+                    why: why.clone(),
+                    resource: None,
+                });
+                format!("{name} is not promoted: {why}")
+            }
+        }
+    }
+
+    fn promote(&mut self, name: &str, index: usize, duty: &Duty) -> String {
+        let accepted = duty.record.as_ref().and_then(|record| record.accepted);
+        let is_frozen = self.nodes[name].reach == Reach::Expired;
+        if is_frozen || !self.resources[index].copies[name].wants_promotion {
+            return format!("{name} may promote, and does not");
+        }
+        if duty.is_forced && accepted != self.forgiven {
+            self.forgiven = accepted;
+            for resource in &mut self.resources {
+                let copy = resource.copy(name);
+                copy.data = copy.data.max(Data::Whole);
+                let kept = copy.writes.clone();
+                resource.acknowledged.retain(|write| kept.contains(write));
+            }
+        }
+        let resource = &mut self.resources[index];
+        let copy = resource.copy(name);
+        if duty.is_forced && copy.data == Data::Failed {
+            copy.data = Data::Whole;
+        }
+        (copy.role, copy.wants_promotion) = (Role::Primary, false);
+        copy.awaited.clear();
+        if !resource.is_complete(name) && !self.is_loss_pending() {
+            self.violations.push(format!("{name} promotes an old copy"));
+        }
+        self.node(name).history = accepted;
+        self.promotions += 1;
+        format!("{name} is primary")
+    }
+
+    /// The owner judges one of the questions that are on their way.
+    pub(super) fn deliver(&mut self, index: usize) -> String {
+        let mut answer = self.questions.remove(index);
+        let verb = Verb::RecordCopies {
+            group: GROUP.into(),
+            question: answer.question.clone(),
+            at_ms: self.owner.clock.wall_ms,
+        };
+        let judged = self.owner.judge(verb, &Seen::default());
+        let current = set(&answer.question.current);
+        answer.entry = judged.as_ref().ok().copied();
+        self.owner.held.push(answer);
+        match judged {
+            Ok(_) => format!("the owner writes {current}"),
+            Err(refusal) => format!("the owner refuses {current}: {}", refusal.text),
+        }
+    }
+
+    pub(super) fn flush(&mut self) {
+        let answers = self.owner.flush();
+        self.answers.extend(answers);
+    }
+
+    /// One of the answers arrives. The service matches it to its question by a ticket.
+    pub(super) fn hear(&mut self, index: usize) -> Vec<String> {
+        let answer = self.answers[index].clone();
+        let name = &answer.node;
+        let node = self.node(name);
+        if !node.is_on || (node.life, node.ticket) != (answer.life, answer.ticket) {
+            return Vec::new();
+        }
+        let steps = node.steward.answered(&answer.question, answer.entry);
+        let Some(duty) = self.duty(name) else {
+            return Vec::new();
+        };
+        let done = |step| self.carry_out(name, &duty, step);
+        steps.into_iter().map(done).collect()
+    }
+
+    pub(super) fn plan(&mut self) -> Vec<String> {
+        let seen = self.seen();
+        self.owner.plan(&seen)
+    }
+
+    /// An operator's command.
+    pub(super) fn command(&mut self, verb: Verb) -> Result<(), String> {
+        let seen = self.seen();
+        let judged = self.owner.judge(verb, &seen);
+        judged.map(drop).map_err(|refusal| refusal.text)
+    }
+
+    /// An operator recovers the log from this node's database.
+    #[cfg(feature = "script")]
+    pub(super) fn recover(&mut self, name: &str) {
+        use quorum_core::database::{Effect, What};
+        self.owner.durable = self.nodes[name].database.clone();
+        self.owner.succeed();
+        let recovered_ms = self.owner.durable.views().cluster.disk_since.recovered_ms + 1;
+        let key = "cluster/disk_recovered_ms".parse().expect("a key");
+        let at = "cluster/disk_since".parse().expect("a key");
+        let effects = vec![
+            Effect::Set(key, recovered_ms.cast_signed().into()),
+            Effect::Set(at, self.owner.newest.position().to_string().into()),
+        ];
+        self.owner.append(What::Change(effects));
+        self.flush();
+    }
+
+    /// A client writes to one resource on this node. Returns the nodes that have the write, if it is
+    /// acknowledged.
+    pub(super) fn write(&mut self, name: &str, index: usize) -> Result<Vec<String>, &'static str> {
+        let (node, is_excused) = (&self.nodes[name], self.is_loss_pending());
+        let resource = &mut self.resources[index];
+        if resource.copies[name].role != Role::Primary || node.runs.is_none() {
+            return Err("takes no writes");
+        }
+        if node.reach == Reach::Expired {
+            return Err("is frozen");
+        }
+        let have = resource.write(name, self.shape.writes_wait);
+        let have = have.ok_or("does not acknowledge the write")?;
+        if !have.iter().all(|one| resource.is_complete(one)) && !is_excused {
+            self.violations
+                .push(format!("{name} writes to an old copy"));
+        }
+        Ok(have)
+    }
+
+    pub(super) fn catch_up(&mut self, name: &str, index: usize) -> Option<String> {
+        let source = self.resources[index].copies[name].source.as_ref()?;
+        if self.nodes[name].is_cut || self.nodes[source].is_cut {
+            return None;
+        }
+        let what = self.resources[index].catch_up(name)?;
+        Some(format!("{name} {what}"))
+    }
+
+    pub(super) fn cut(&mut self, name: &str) {
+        self.node(name).is_cut = true;
+        for resource in &mut self.resources {
+            resource.disconnect(name);
+        }
+    }
+
+    pub(super) fn isolate(&mut self, name: &str) {
+        let node = self.node(name);
+        if node.reach == Reach::Member {
+            node.reach = Reach::Unheard;
+        }
+    }
+
+    pub(super) fn expire(&mut self, name: &str) {
+        let node = self.node(name);
+        if node.reach == Reach::Unheard {
+            node.reach = Reach::Expired;
+        }
+    }
+
+    /// The node is on and gets a lease, which names everything that the owner has begun to write.
+    pub(super) fn join(&mut self, name: &str) {
+        self.flush();
+        let node = self.node(name);
+        (node.is_on, node.reach) = (true, Reach::Member);
+        self.read(name);
+    }
+
+    pub(super) fn restart_service(&mut self, name: &str) {
+        let node = self.node(name);
+        node.steward = Steward::default();
+        node.life += 1;
+    }
+
+    pub(super) fn give_up(&mut self, name: &str) {
+        self.node(name).steward.give_up();
+    }
+
+    /// One resource fails and starts again on the same node.
+    pub(super) fn restart_resource(&mut self, name: &str, index: usize) {
+        if self.resources[index].copies[name].role == Role::Primary {
+            self.resources[index].part(name);
+            self.resources[index].copy(name).wants_promotion = self.nodes[name].runs.is_some();
+        }
+    }
+
+    pub(super) fn take_power(&mut self, name: &str) {
+        self.restart_service(name);
+        self.isolate(name);
+        let node = self.node(name);
+        (node.is_on, node.runs, node.stopped, node.failed) = (false, None, None, None);
+        for resource in &mut self.resources {
+            resource.part(name);
+            resource.copy(name).wants_promotion = false;
+        }
+    }
+
+    pub(super) fn fail_disk(&mut self, name: &str, index: usize) {
+        let copy = self.resources[index].copy(name);
+        copy.data = Data::Failed;
+        copy.pending.clear();
+    }
+
+    /// The node is switched off, and gets empty disks.
+    pub(super) fn replace_disks(&mut self, name: &str) {
+        self.take_power(name);
+        for resource in &mut self.resources {
+            *resource.copy(name) = Copy::empty();
+        }
+    }
+
+    /// Whether an operator has accepted a loss that has not happened yet.
+    fn is_loss_pending(&self) -> bool {
+        let record = self.group().and_then(|group| group.copies.as_ref());
+        record.is_some_and(|record| record.accepted != self.forgiven)
+    }
+
+    /// Checks the durable record against the copies.
+    pub(super) fn check(&mut self) {
+        let cluster = &self.owner.durable.views().cluster;
+        let record = self.group().and_then(|group| group.copies.clone());
+        let record = record.filter(|record| !record.is_doubted(cluster));
+        let Some(record) = record.filter(|_| !self.is_loss_pending()) else {
+            return;
+        };
+        for name in &record.current {
+            let is_old =
+                |one: &Resource| one.copies[name].data == Data::Whole && !one.is_complete(name);
+            if self.resources.iter().any(is_old) {
+                let text = format!("the record names the old copy on {name}");
+                self.violations.push(text);
+            }
+        }
+    }
+
+    /// Lets everything happen that needs no person, until nothing is left.
+    pub(super) fn settle(&mut self) -> Vec<String> {
+        let mut all = Vec::new();
+        for _ in 0..200 {
+            let mut round = self.plan();
+            while !self.questions.is_empty() {
+                round.push(self.deliver(0));
+            }
+            self.flush();
+            while !self.answers.is_empty() {
+                round.extend(self.hear(0));
+                self.answers.remove(0);
+            }
+            let was_behind = self.nodes.values().any(|node| {
+                node.reach == Reach::Member
+                    && node.database.position() != self.owner.durable.position()
+            });
+            for name in self.names() {
+                self.read(&name);
+                // Every answer has arrived, so a question that is still open has none.
+                self.give_up(&name);
+                if self.nodes[&name].reach == Reach::Member {
+                    round.extend(self.step(&name));
+                }
+                for index in 0..self.resources.len() {
+                    round.extend(self.catch_up(&name, index));
+                }
+            }
+            self.check();
+            if round.is_empty() && !was_behind {
+                return all;
+            }
+            all.append(&mut round);
+        }
+        self.violations.push("it never comes to rest".into());
+        all
+    }
+
+    /// Whether the group runs, and every copy is current.
+    pub(super) fn is_well(&self) -> bool {
+        self.group().is_some_and(|group| {
+            let current = group.copies.as_ref().map(|record| record.current.len());
+            group.node().is_some_and(|on| self.is_primary(on)) && current == Some(self.nodes.len())
+        })
+    }
+
+    /// Where the group is, and its record.
+    pub(super) fn summary(&self) -> String {
+        let state = state_of(&self.owner.durable, &self.seen(), self.owner.clock, GROUP);
+        let state = state.map_or("is gone".into(), |state| state.to_string());
+        let record = self.group().and_then(|group| group.copies.as_ref());
+        let record = record.map_or("no record".into(), |one| set(&one.current));
+        format!("{GROUP} {state}; current: {record}")
+    }
+}
+
+/// Names as `{a,b}`.
+pub(super) fn set<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let names: BTreeSet<&str> = names.into_iter().map(String::as_str).collect();
+    format!("{{{}}}", Vec::from_iter(names).join(","))
+}

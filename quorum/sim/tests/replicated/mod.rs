@@ -1,0 +1,33 @@
+//! Replicated groups from seeds. `SEEDS=100000` searches further.
+
+use quorum_sim::copies::{Shape, run};
+
+fn shape(seed: u64, writes_wait: bool) -> Shape {
+    Shape {
+        copies: if seed.is_multiple_of(3) { 3 } else { 2 },
+        resources: if seed.is_multiple_of(5) { 2 } else { 1 },
+        ships_log: seed.is_multiple_of(2),
+        writes_wait,
+    }
+}
+
+#[test]
+#[expect(clippy::print_stdout, reason = "the figures of a long search")]
+fn no_world_loses_a_write_or_promotes_an_old_copy() {
+    let seeds = std::env::var("SEEDS").map_or(200, |seeds| seeds.parse().expect("a number"));
+    let (mut writes, mut promotions, mut faults) = (0, 0, 0);
+    for seed in 0..seeds {
+        let tally = run(seed, shape(seed, true)).unwrap_or_else(|why| panic!("{why}"));
+        writes += tally.writes as u64;
+        promotions += tally.promotions;
+        faults += tally.faults;
+    }
+    println!("{seeds} worlds: {faults} faults, {promotions} promotions, {writes} writes");
+    assert!(writes > 10 * seeds && promotions > 2 * seeds);
+}
+
+#[test]
+fn writes_that_do_not_wait_for_a_lost_copy_are_noticed() {
+    let broken = (0..50).find_map(|seed| run(seed, shape(seed, false)).err());
+    assert!(broken.is_some_and(|why| why.contains("old copy")));
+}
