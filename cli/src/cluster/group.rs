@@ -1,6 +1,7 @@
 //! `qctl group`: what the cluster keeps running.
 
-use super::change::Change;
+use super::change::{Change, Outcome};
+use super::copies::{self, Copies, WithCopies};
 use super::host::Host;
 use super::parts::Parts;
 use super::status;
@@ -9,7 +10,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::Report;
 use quorum::service::requests::{
     CreateGroup, DeleteGroup, HoldGroup, MoveGroup, ReleaseGroup, RestartGroup, SetGroup, Settings,
-    StartGroup, StopGroup, UnholdGroup,
+    StartGroup, StartGroupFrom, StopGroup, UnholdGroup,
 };
 use quorum_core::views::{By, fields_of};
 use serde_json::Value;
@@ -44,7 +45,7 @@ enum Verb {
     /// Show one group with its resources and settings
     Show(One),
     /// Start a group and clear its failures
-    Start(Named),
+    Start(Start),
     /// Stop a group until it is started again
     Stop(Named),
     /// Stop a group and start it on the same node
@@ -116,6 +117,20 @@ struct Named {
 }
 
 #[derive(clap::Args, Debug)]
+struct Start {
+    /// The group
+    group: String,
+    /// Of a replicated group: continue from this node's copy, and lose what only other copies have
+    #[arg(long, value_name = "NODE")]
+    from: Option<String>,
+    /// Accept that loss
+    #[arg(long, requires = "from")]
+    yes: bool,
+    #[command(flatten)]
+    change: Change,
+}
+
+#[derive(clap::Args, Debug)]
 struct Move {
     /// The group
     group: String,
@@ -173,7 +188,15 @@ impl Args {
                 Ok(Exit::Done)
             }
             Verb::Show(One { group, host }) => show(context, &group, &host),
-            Verb::Start(Named { group, change }) => change.make(context, &StartGroup { group }),
+            Verb::Start(Start {
+                group,
+                from,
+                yes,
+                change,
+            }) => match from {
+                Some(node) => change.make(context, &StartGroupFrom { group, node, yes }),
+                None => change.make(context, &StartGroup { group }),
+            },
             Verb::Stop(Named { group, change }) => change.make(context, &StopGroup { group }),
             Verb::Restart(Named { group, change }) => change.make(context, &RestartGroup { group }),
             Verb::Hold(Named { group, change }) => change.make(context, &HoldGroup { group }),
@@ -209,7 +232,7 @@ impl Args {
 }
 
 impl Create {
-    fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+    fn run(mut self, context: &mut Context) -> Result<Exit, Failure> {
         let mut settings = Settings::new();
         let named = [
             ("prefer", &self.prefer),
@@ -228,6 +251,8 @@ impl Create {
         }
         super::times::split_failback(&mut settings);
         super::guest::plain_memory(&mut settings)?;
+        self.parts
+            .plan_mirrors(&self.change.host, &self.group, &mut settings)?;
         let new = CreateGroup {
             resources: self.parts.resources()?,
             group: self.group,
@@ -236,7 +261,16 @@ impl Create {
         if let Some(source) = self.parts.vm.first().filter(|_| !self.change.is_dry_run()) {
             super::guest::take_from_libvirt(source)?;
         }
-        self.change.make(context, &new)
+        if !self.parts.is_replicated() || self.change.is_dry_run() || !self.change.is_patient() {
+            return self.change.make(context, &new);
+        }
+        let mut changed = self.change.ask(context, &new)?;
+        let (host, within) = (&self.change.host, self.change.within());
+        changed
+            .remarks
+            .extend(copies::watch_first(context, host, &new.group, within));
+        context.output.report(&Outcome(changed))?;
+        Ok(Exit::Done)
     }
 }
 
@@ -259,12 +293,16 @@ fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure>
     };
     let above = format!("groups/{}", super::config::segment(name)?);
     let settings = host.config(&above)?;
+    let copies = Copies::of(host, std::slice::from_ref(&group));
     let group = status::Groups::in_full(vec![group]);
-    context.output.report(&Shown {
-        group,
-        settings,
-        above,
-    })?;
+    context.output.report(&WithCopies(
+        Shown {
+            group,
+            settings,
+            above,
+        },
+        copies,
+    ))?;
     Ok(Exit::Done)
 }
 

@@ -18,6 +18,7 @@
 //! | [`apply`], [`dry_run`] | the configuration as a file, and the plan of a change |
 //! | [`group`], [`resource`], [`node`], [`network`], [`config`] | the nouns that are changed |
 //! | [`parts`], [`slips`] | what a new group is made of, and what was meant by a command that starts nowhere |
+//! | [`mirrors`], [`copies`] | the devices of new mirrors; the copies of replicated groups |
 //! | [`times`] | spans and hours as people type them |
 //! | [`status`], [`events`], [`watch`], [`why`], [`plan`] | what is looked at |
 //! | [`console`] | the page in a browser |
@@ -40,6 +41,7 @@ mod change;
 mod check;
 pub(crate) mod config;
 pub(crate) mod console;
+mod copies;
 mod create;
 mod destroy;
 mod disk;
@@ -54,6 +56,7 @@ mod host;
 mod join;
 mod kinds;
 mod listen;
+mod mirrors;
 mod moments;
 pub(crate) mod network;
 pub(crate) mod node;

@@ -1,6 +1,8 @@
 //! What a new group is made of, as people type it: disks, then addresses, then the services on them.
 
 use super::config::pair;
+use super::host::Host;
+use super::mirrors::{self, Mirror};
 use super::resource::check;
 use crate::exit::Failure;
 use quorum::service::requests::{NewResource, Settings};
@@ -10,12 +12,19 @@ use std::path::{Path, PathBuf};
 /// The options of `qctl group create` that make resources.
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "What it runs, in this order")]
+#[command(group = clap::ArgGroup::new("mounts").args(["disks", "volumes"]).multiple(true))]
 pub(super) struct Parts {
+    /// An empty volume on two nodes, which DRBD mirrors, and its mount point; `drbd:NAME:/MOUNT` takes a mirror over
+    #[arg(long = "mirror", value_name = "VOLUME:/MOUNT", value_parser = disk)]
+    volumes: Vec<Disk>,
+    /// The mirrors of those volumes, once they are planned.
+    #[arg(skip)]
+    mirrors: Vec<Mirror>,
     /// A shared disk and its mount point; `quorum:/srv/web` uses the free space of the quorum disk
     #[arg(long = "disk", value_name = "DISK:/MOUNT", value_parser = disk)]
     disks: Vec<Disk>,
     /// Create this file system if the disk is empty
-    #[arg(long, value_name = "TYPE", requires = "disks")]
+    #[arg(long, value_name = "TYPE", requires = "mounts")]
     format: Option<String>,
     /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off, as the image file of a virtual machine requires
     #[arg(long, value_name = "DISK")]
@@ -23,6 +32,9 @@ pub(super) struct Parts {
     /// An IP address for its clients
     #[arg(long = "address", value_name = "IP/PREFIX")]
     addresses: Vec<String>,
+    /// A PostgreSQL data directory, which is replicated to the other nodes
+    #[arg(long, value_name = "DIRECTORY")]
+    postgresql: Option<String>,
     /// A systemd unit
     #[arg(long = "service", value_name = "UNIT")]
     units: Vec<String>,
@@ -83,6 +95,53 @@ fn numbered(name: &str, index: usize) -> String {
 }
 
 impl Parts {
+    /// Chooses the devices of the mirrors, and their nodes.
+    pub(super) fn plan_mirrors(
+        &mut self,
+        host: &Host,
+        group: &str,
+        settings: &mut Settings,
+    ) -> Result<(), Failure> {
+        let volumes: Vec<&str> = self.volumes.iter().map(|one| one.disk.as_str()).collect();
+        self.mirrors = mirrors::plan(host, group, &volumes, settings)?;
+        Ok(())
+    }
+
+    /// Whether the other nodes get copies of its data.
+    pub(super) fn is_replicated(&self) -> bool {
+        let has_standbys = self.agent.iter().any(|word| word == "standbys=yes");
+        !self.volumes.is_empty() || self.postgresql.is_some() || has_standbys
+    }
+
+    /// Each mirror, and the file system on it. DRBD itself keeps the other node away from that.
+    fn mirrored(&self) -> Vec<Part> {
+        let mut parts = Vec::new();
+        for (index, (volume, mirror)) in self.volumes.iter().zip(&self.mirrors).enumerate() {
+            let mut below = Part::new(numbered("mirror", index), "mirror", &[]);
+            below.parameters.clone_from(&mirror.parameters);
+            let (device, at) = (
+                format!("/dev/drbd{}", mirror.minor),
+                volume.at.to_string_lossy(),
+            );
+            let mut parameters = vec![("disk", device.as_str()), ("at", &at), ("fence", "none")];
+            parameters.extend(self.format.as_deref().map(|format| ("format", format)));
+            let name = numbered("disk", self.disks.len() + index);
+            let mut part = Part::new(name, "filesystem", &parameters);
+            part.needs = self.mounts_above(volume);
+            part.needs.push(below.name.clone());
+            parts.extend([below, part]);
+        }
+        parts
+    }
+
+    /// The file systems that this one is mounted in.
+    fn mounts_above(&self, disk: &Disk) -> Vec<String> {
+        let others = self.disks.iter().chain(&self.volumes).enumerate();
+        let above =
+            others.filter(|(_, other)| disk.at != other.at && disk.at.starts_with(&other.at));
+        above.map(|(index, _)| numbered("disk", index)).collect()
+    }
+
     /// The resources as the service takes them, each with what it needs. Their parameters are right as far as this program can
     /// tell.
     pub(super) fn resources(&self) -> Result<Vec<NewResource>, Failure> {
@@ -113,6 +172,7 @@ impl Parts {
 
     fn parts(&self) -> Result<Vec<Part>, Failure> {
         let mut disks = self.disks();
+        disks.extend(self.mirrored());
         let names = |parts: &[Part]| parts.iter().map(|part| part.name.clone()).collect();
         let below: Vec<String> = names(&disks);
         let addresses = self.addresses.iter().enumerate().map(|(index, address)| {
@@ -173,10 +233,7 @@ impl Parts {
                 parameters.extend(self.format.as_deref().map(|format| ("format", format)));
                 parameters.extend(self.fence.as_deref().map(|fence| ("fence", fence)));
                 let mut part = Part::new(numbered("disk", index), "filesystem", &parameters);
-                let others = self.disks.iter().enumerate();
-                let above = others
-                    .filter(|(_, other)| disk.at != other.at && disk.at.starts_with(&other.at));
-                part.needs = above.map(|(index, _)| numbered("disk", index)).collect();
+                part.needs = self.mounts_above(disk);
                 part
             })
             .collect()
@@ -206,6 +263,10 @@ impl Parts {
                 services.push(Part::new(name, &format!("ocf:{word}"), &[]));
             }
         }
+        let database = self.postgresql.as_deref();
+        services.extend(
+            database.map(|data| Part::new("postgresql".into(), "postgresql", &[("data", data)])),
+        );
         if !self.command.is_empty() {
             let command = super::scripts::command(&self.command)?;
             let name = numbered("service", self.units.len());

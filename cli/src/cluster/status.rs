@@ -1,6 +1,7 @@
 //! `qctl status`: the whole cluster on one page.
 
 use super::advice::{headline, next_steps};
+use super::copies::Copies;
 use super::host::Host;
 use super::printed::{Printed, failures};
 use super::witness::Noted;
@@ -67,11 +68,12 @@ impl Args {
 
     fn noted(&self, status: Status, printed: Printed) -> Noted<Page> {
         let disk = status.disk.name.clone();
-        Noted::new(Page(status, printed), &self.host, &disk)
+        let copies = Copies::of(&self.host, &status.groups);
+        Noted::new(Page(status, printed, copies), &self.host, &disk)
     }
 }
 
-struct Page(Status, Printed);
+struct Page(Status, Printed, Copies);
 
 impl Report for Page {
     fn schema(&self) -> &'static str {
@@ -79,7 +81,7 @@ impl Report for Page {
     }
 
     fn json(&self) -> Value {
-        self.1.add_to(json!(self.0))
+        self.2.add_to(self.1.add_to(json!(self.0)))
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
@@ -106,6 +108,7 @@ impl Report for Page {
         writeln!(page)?;
         Groups::new(status.groups.clone()).text(page)?;
         super::guest::reserve(status, page)?;
+        self.2.text(page)?;
         let disk = &status.disk;
         match &status.disks {
             Some(set) => write!(page, "\nDISKS     {}   ", super::disk_set::summary(set)),
@@ -120,7 +123,8 @@ impl Report for Page {
             super::disk_set::lines(set, page)?;
         }
         self.1.text(page)?;
-        for (line, step) in next_steps(status).iter().enumerate() {
+        let steps = [next_steps(status), self.2.next_steps(&status.groups)].concat();
+        for (line, step) in steps.iter().enumerate() {
             let heading = if line == 0 { "\nNEXT" } else { "" };
             let width = if line == 0 { 11 } else { 10 };
             writeln!(page, "{heading:<width$}{step}")?;
@@ -269,7 +273,7 @@ impl Report for Groups {
 }
 
 /// A span of time as people say it.
-fn span(ms: u64) -> String {
+pub(super) fn span(ms: u64) -> String {
     let seconds = ms / 1000;
     match seconds {
         0..60 => format!("{seconds} s"),

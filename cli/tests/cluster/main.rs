@@ -33,6 +33,7 @@ mod namespace;
 mod networks;
 mod odd_machines;
 mod recovering;
+mod replicating;
 mod resources;
 #[path = "../common/schema.rs"]
 mod schema;

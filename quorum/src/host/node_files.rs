@@ -59,6 +59,11 @@ impl Places {
         self.run.join("held")
     }
 
+    /// Where replicated resources keep their state until the next boot.
+    pub(crate) fn copies(&self) -> PathBuf {
+        self.run.join("copies")
+    }
+
     /// This host's name for its cluster's quorum disk; none if the machine belongs to no cluster.
     ///
     /// The key `disk` is all that the layers below the service know of the seat file. A monitor outlives upgrades of

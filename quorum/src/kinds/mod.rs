@@ -31,10 +31,13 @@ pub mod address;
 pub mod description;
 mod errand;
 pub mod handed_on;
+pub mod mirror;
 mod note;
 pub mod ocf;
+pub mod postgresql;
 pub mod probe;
 pub mod program;
+pub(crate) mod standby;
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,6 +68,10 @@ pub struct Place {
     /// what it has lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<IpAddr>,
+    /// Of a replicated resource: the folder in which its worker and the service keep its state until the
+    /// next boot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<std::path::PathBuf>,
 }
 
 /// Why something did not work, for people: what happened, and the next step where there is one.

@@ -2,6 +2,10 @@
 //!
 //! `docs/own-types.md` has the contract, and `examples/` a type in Python and one in Rust. Nothing of ours has to be linked.
 
+mod standby;
+
+pub(super) use standby::standby;
+
 use super::description::{Description, Need, Parameter};
 use super::errand::{Errand, Heard, Lines, Sign, last_line};
 use super::handed_on::{HandedOn, by_program};
@@ -80,6 +84,10 @@ struct Program {
     /// By its last start it cannot run on this node.
     lacks_something: bool,
     handed_on: Option<HandedOn>,
+    /// It is replicated, so it is promoted before its start and demoted after its stop.
+    has_standbys: bool,
+    /// Further fields of its input.
+    more: serde_json::Map<String, serde_json::Value>,
 }
 
 impl Program {
@@ -100,6 +108,8 @@ impl Program {
             return Err(wants("it begins with the whole path of a program"));
         }
         Ok(Self {
+            has_standbys: super::standby::take_choice(&mut place.parameters),
+            more: serde_json::Map::new(),
             note: Note::of_many("programs", &command.join(" "), &place),
             command,
             place,
@@ -118,6 +128,8 @@ struct Call<'a> {
     thorough: bool,
     #[serde(flatten)]
     place: &'a Place,
+    #[serde(flatten)]
+    more: &'a serde_json::Map<String, serde_json::Value>,
 }
 
 /// What it may write. Fields that nobody knows are left to later versions.
@@ -127,6 +139,7 @@ struct Line {
     progress: Option<String>,
     outcome: Option<String>,
     description: Option<Described>,
+    copy: Option<standby::Described>,
 }
 
 #[derive(Deserialize, Default)]
@@ -160,6 +173,7 @@ struct Answer {
     status: i32,
     outcome: Option<String>,
     description: Option<Described>,
+    copy: Option<standby::Described>,
 }
 
 impl Program {
@@ -176,6 +190,7 @@ impl Program {
             action,
             thorough,
             place: &self.place,
+            more: &self.more,
         };
         let input = serde_json::to_vec(&call).map_err(|error| of(error.to_string()))?;
         let known = self.description.as_ref();
@@ -189,6 +204,7 @@ impl Program {
             status: 0,
             outcome: None,
             description: None,
+            copy: None,
         };
         let heard = Cell::new(Heard::Words);
         // Who reads its lines speaks, and who waits for it.
@@ -201,6 +217,7 @@ impl Program {
             }
             answer.outcome = line.outcome.or(answer.outcome.take());
             answer.description = line.description.or(answer.description.take());
+            answer.copy = line.copy.or(answer.copy.take());
             Ok(())
         };
         let ended = errand.run(&mut |sign| {
@@ -345,6 +362,9 @@ impl Kind for Program {
         checked?;
         self.note.put(Stage::Acts, "")?;
         self.handed_on = by_program(Path::new(&self.command[0]));
+        if self.has_standbys {
+            self.act("promote", false, say)?;
+        }
         let answer = self.call("start", false, say)?;
         let lasting = [status::WRONG_PARAMETERS, status::CANNOT_RUN_HERE];
         self.lacks_something = lasting.contains(&answer.status);
@@ -365,6 +385,9 @@ impl Kind for Program {
 
     fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         self.act("stop", false, say)?;
+        if self.has_standbys {
+            self.act("demote", false, say)?;
+        }
         self.note.remove();
         Ok(())
     }
@@ -376,6 +399,9 @@ impl Kind for Program {
             let answer = self.call("clear", false, &mut |_progress| {})?;
             if answer.status != status::UNKNOWN_ACTION {
                 self.done("clear", answer)?;
+            }
+            if self.has_standbys {
+                self.act("demote", false, &mut |_progress| {})?;
             }
         }
         self.note.remove();

@@ -1,5 +1,6 @@
 //! The types by their names: what each is, what it wants to know, and what makes one.
 
+use super::standby::{gate::Gated, is_replicated};
 use super::{Kind, Outcome, Place, Trouble, address, filesystem, ocf, probe, program, unit};
 use std::collections::BTreeMap;
 
@@ -96,6 +97,10 @@ const KINDS: &[About] = &[
         parameters: &[
             optional("promotable", "true: it is promoted after its start"),
             optional(
+                "standbys",
+                "yes: it also runs unpromoted on the other nodes of its group",
+            ),
+            optional(
                 "check-level",
                 "how deep its thorough checks look, such as 10",
             ),
@@ -109,7 +114,13 @@ const KINDS: &[About] = &[
     About {
         name: "program",
         what: "a type of others: a program that is called with an action, and parameters of its own",
-        parameters: &[needed("command", "its whole path, and its first arguments")],
+        parameters: &[
+            needed("command", "its whole path, and its first arguments"),
+            optional(
+                "standbys",
+                "yes: each node of its group keeps a copy of its data",
+            ),
+        ],
         new: Some(program::new),
     },
     About {
@@ -132,6 +143,49 @@ const KINDS: &[About] = &[
             ),
         ],
         new: Some(filesystem::new),
+    },
+    About {
+        name: "mirror",
+        what: "a volume that DRBD keeps on two nodes; only a current copy is promoted",
+        parameters: &[
+            needed(
+                "volume",
+                "the block device on both nodes, such as /dev/vg0/db",
+            ),
+            needed("minor", "the number of its device: 100 for /dev/drbd100"),
+            optional("port", "its TCP port; by default 7700 plus the minor"),
+            optional(
+                "network",
+                "the cluster's network that it uses, such as 10.1.0.0/24",
+            ),
+            optional(
+                "resource",
+                "the name of an existing DRBD resource that it takes over",
+            ),
+        ],
+        new: Some(super::mirror::new),
+    },
+    About {
+        name: "postgresql",
+        what: "PostgreSQL 15 or later, with a synchronous standby on each other node",
+        parameters: &[
+            needed("data", "its data directory on each node"),
+            optional("port", "its TCP port; by default 5432"),
+            optional(
+                "network",
+                "the cluster's network that it replicates over, such as 10.1.0.0/24",
+            ),
+            optional(
+                "config",
+                "its postgresql.conf, if that is in no usual place",
+            ),
+            optional(
+                "programs",
+                "the folder of its programs, if that is in no usual place",
+            ),
+            optional("user", "its user and superuser; by default postgres"),
+        ],
+        new: Some(super::postgresql::new),
     },
     About {
         name: "unit",
@@ -231,6 +285,9 @@ pub fn open(place: Place) -> Result<Box<dyn Kind>, Trouble> {
         let text = format!("a resource of the type {} has no worker", about.name);
         Trouble(text)
     })?;
+    if is_replicated(&place.kind, &place.parameters) {
+        return Ok(Box::new(Gated::new(place.clone(), new(place)?)));
+    }
     new(place)
 }
 

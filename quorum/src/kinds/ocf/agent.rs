@@ -4,6 +4,7 @@ use super::meta_data::{self, duration};
 use crate::kinds::description::Description;
 use crate::kinds::errand::{Ended, Errand, Heard, Sign, last_line};
 use crate::kinds::handed_on::{HandedOn, by_resource};
+use crate::kinds::standby::{files, take_choice};
 use crate::kinds::{Outcome, Place, Trouble};
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -66,7 +67,14 @@ impl Agent {
                 "\"{kind}\" cannot be the name of an agent"
             )));
         }
-        let own = OwnParameters::take(&mut place.parameters)?;
+        let has_standbys = take_choice(&mut place.parameters);
+        if has_standbys && (provider, name) == ("heartbeat", "pgsql") {
+            let why =
+                "this agent needs Pacemaker to replicate. The type postgresql does that without it";
+            return Err(Trouble(why.into()));
+        }
+        let mut own = OwnParameters::take(&mut place.parameters)?;
+        own.is_promotable |= has_standbys;
         Ok(Self {
             root: root.to_owned(),
             provider: provider.to_owned(),
@@ -133,6 +141,32 @@ impl Agent {
         self.ask(action, &[], say)
     }
 
+    /// Tells a standby which node has been promoted. An agent need not know this action.
+    pub(super) fn notify_promotion(&mut self, primary: &str) -> Outcome {
+        let environment = [
+            ("OCF_RESKEY_CRM_meta_notify_type", "post"),
+            ("OCF_RESKEY_CRM_meta_notify_operation", "promote"),
+            ("OCF_RESKEY_CRM_meta_notify_promote_uname", primary),
+            ("OCF_RESKEY_CRM_meta_notify_master_uname", primary),
+            ("OCF_RESKEY_CRM_meta_notify_promoted_uname", primary),
+        ];
+        self.ask("notify", &environment, &mut |_still| {}).map(drop)
+    }
+
+    /// Of an agent with standbys: lets the service know that the instance here is the group's.
+    pub(super) fn note_promoted(&self, is_promoted: bool) -> Outcome {
+        match self
+            .place
+            .folder
+            .as_ref()
+            .map(|folder| folder.join("promoted"))
+        {
+            Some(note) if is_promoted => files::put(&note, ""),
+            Some(note) => files::remove(&note),
+            None => Ok(()),
+        }
+    }
+
     /// How the resource is.
     pub(super) fn monitor(&mut self, thorough: bool) -> Result<Answer, Trouble> {
         let level = if thorough { self.own.check_level } else { 0 };
@@ -175,6 +209,17 @@ impl Agent {
             .envs(environment.iter().copied());
         if self.own.is_promotable {
             command.envs(ONE_INSTANCE);
+        }
+        if let Some(folder) = &self.place.folder {
+            let tools = folder.join("tools");
+            let path = format!("{}:{}", tools.display(), crate::kinds::errand::PROGRAMS);
+            command
+                .env("QCTL_FOLDER", folder)
+                .env("HA_SBIN_DIR", tools)
+                .env("PATH", path);
+            command
+                .env("SHELL", "/bin/bash")
+                .env("OCF_RESKEY_CRM_meta_notify", "true");
         }
         for (name, value) in &self.place.parameters {
             command.env(format!("OCF_RESKEY_{name}"), value);

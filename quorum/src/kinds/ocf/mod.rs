@@ -6,6 +6,7 @@
 //! | parameter | what it means | when nobody says it |
 //! |---|---|---|
 //! | `promotable=true` | it is promoted after its start, and demoted before its stop | it runs as a plain resource |
+//! | `standbys=yes` | the same, and it runs unpromoted on the other nodes | it runs on one node |
 //! | `check-level=10` | how deep a thorough check looks, where the agent knows more levels than one | 0 |
 //! | `start-timeout=10m`, `stop-timeout`, `monitor-timeout`… | how long that action may take | the agent's advice, or 20 s |
 //!
@@ -14,6 +15,9 @@
 
 mod agent;
 mod meta_data;
+mod standby;
+
+pub(super) use standby::standby;
 
 use super::address::Foreign;
 use super::description::Description;
@@ -117,7 +121,9 @@ impl Ocf {
             // What cannot be demoted can be stopped all the same.
             let _stopped_next = self.agent.act("demote", say);
         }
-        self.agent.act("stop", say)
+        let stopped = self.agent.act("stop", say)?;
+        self.agent.note_promoted(false)?;
+        Ok(stopped)
     }
 }
 
@@ -138,6 +144,7 @@ impl Kind for Ocf {
         }
         self.note.put(Stage::Acts, "")?;
         self.handed_on = self.agent.handed_on();
+        self.agent.note_promoted(true)?;
         let answer = self.agent.act("start", say)?;
         self.lacks_something = answer.is_about_this_node();
         if !self.agent.is_promotable() {

@@ -84,6 +84,7 @@ impl Service {
                 .first()
                 .map_or_else(Vec::new, |one| self.only(one.group())),
         };
+        self.may_replicate(&prospects, &only)?;
         let is_empty = units.is_empty() && prospects.is_empty();
         Ok((!is_empty).then_some(Wanted {
             units,
@@ -213,6 +214,7 @@ impl Service {
                 continue;
             }
             let refusal = lacks(&units).or_else(|| prospects::handed_on(&told));
+            let refusal = refusal.or_else(|| super::copies::of_surveys(&told, all_have_told));
             let refusal = refusal.or_else(|| {
                 let known = all_have_told.then_some(&told)?;
                 prospects::unread(known).or_else(|| {

@@ -32,6 +32,11 @@ pub(super) enum Question {
     MayEnd { stopped: bool },
     /// Release the disk and forget the cluster.
     End { by: String },
+    /// No question: how the sender's copies of replicated groups are.
+    Copies {
+        reports: super::copies::Reports,
+        wants_yours: bool,
+    },
 }
 
 /// Where a reply goes.
@@ -119,6 +124,10 @@ impl Service {
         match question {
             Question::Output { group } => self.reply_later(asker, self.own_output(group)),
             Question::Report => self.reply_later(asker, self.own_report()),
+            Question::Copies {
+                reports,
+                wants_yours,
+            } => self.copies_reported(asker.node, reports, wants_yours),
             Question::TestAlerts { alert, by } => {
                 self.reply_later(asker, self.alerts.test(alert, self.name_of(self.me), by));
             }

@@ -78,6 +78,23 @@ const OF_CONFIG: &[Read] = &[
 
 const OF_GROUPS: &[Read] = &[
     |ask| {
+        settled(
+            ask,
+            |crate::service::requests::StartGroupFrom { group, node, yes }| {
+                let at_ms = clock().clock.wall_ms;
+                (
+                    group.clone(),
+                    Verb::StartGroupFrom {
+                        group,
+                        node,
+                        yes,
+                        at_ms,
+                    },
+                )
+            },
+        )
+    },
+    |ask| {
         settled(ask, |new: CreateGroup| {
             let verb = Verb::CreateGroup {
                 group: new.group.clone(),

@@ -134,6 +134,7 @@ fn parts(cluster: &str, node: &str, views: &Views) -> Vec<Part> {
                 assignment: String::new(),
                 parameters: one.parameters.clone(),
                 silent: Vec::new(),
+                folder: None,
             },
         })
     });

@@ -36,6 +36,8 @@ impl Service {
             ask.reply.look(move || networks::documents(&node, me));
         } else if ask.is::<GetHostedDisks>() {
             ask.reply.answer(self.hosted_disks());
+        } else if ask.is::<crate::service::requests::GetCopies>() {
+            ask.reply.answer(self.data_copies());
         } else if ask.is::<GetMetrics>() {
             let metrics = self.metrics(clock());
             ask.reply.look(metrics);
@@ -69,6 +71,7 @@ impl Service {
         );
         let (mut troubles, sees_secrets) = (self.troubles(), ask.who.is_operator());
         troubles.extend(self.hosted_troubles());
+        troubles.extend(self.copy_troubles());
         ask.reply.look(move || {
             let mut status = view::status(&node, &seat, now, proof, troubles);
             if !sees_secrets {

@@ -20,6 +20,7 @@ mod check;
 mod clock;
 mod company;
 mod configuring;
+mod copies;
 mod destroy;
 mod disks;
 mod dry_run;
@@ -127,6 +128,8 @@ enum Letter {
     /// The groups that this node cannot run, each with its reason.
     Unfit(BTreeMap<String, String>),
     Files(Noticed),
+    /// From the thread that keeps this node's copies of that group.
+    Copies(String, Box<copies::Note>),
     /// The addresses that this host has by its own configuration.
     Interfaces(Vec<OnHost>),
     /// The files of a resource are in place, and it may start.
@@ -174,6 +177,7 @@ pub struct Service {
 
     net: Net,
     resources: Resources,
+    copies: copies::Copies,
     callers: Callers,
     stored: Stored,
 
@@ -252,6 +256,7 @@ impl Service {
                 self.node.tick(clock);
             }
             self.carry_out();
+            self.mind_copies();
             self.answer_people();
             self.finish_surveys();
             self.finish_canvass();
@@ -379,6 +384,7 @@ impl Service {
             }
             Letter::Unfit(groups) => self.node.unfit(clock(), groups),
             Letter::Files(seen) => self.files_seen(seen),
+            Letter::Copies(group, note) => self.copies_noted(group, *note),
             Letter::Interfaces(on_host) => self.interfaces_seen(on_host),
             Letter::Laid(order, laid) => self.laid(*order, laid),
             Letter::Ask(ask) => self.ask(*ask),
@@ -407,6 +413,9 @@ impl Service {
                 }
                 Output::Message(to, message) => self.send(&to, &message),
                 Output::Monitor(order) => self.order_monitor(order),
+                Output::Answer { ticket, answer } if copies::Copies::owns(ticket) => {
+                    self.copies.answered(ticket, &answer);
+                }
                 Output::Answer { ticket, answer } => self.people.answered(ticket, answer),
                 Output::Everywhere { ticket, .. } => self.people.everywhere(ticket),
                 Output::SetAside(aside) => {

@@ -84,6 +84,8 @@ pub(super) struct Surroundings {
     pub(super) node: String,
     /// A file of its name is there while a group is held.
     pub(super) held: PathBuf,
+    /// Each replicated resource has a folder below this one.
+    pub(super) copies: PathBuf,
     /// Where the nodes were reached that are not heard any more.
     pub(super) silent: Vec<IpAddr>,
 }

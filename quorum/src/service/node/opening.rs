@@ -150,6 +150,7 @@ impl Service {
             cluster: seat.name.clone(),
             node: name.clone(),
             held: places.held(),
+            copies: places.copies(),
             silent: Vec::new(),
         };
         let held = Held::open(places.held())?;
@@ -253,6 +254,7 @@ impl Service {
             moving: BTreeMap::new(),
             state: places.state.clone(),
             canvass: super::canvass::Canvass::new(places),
+            copies: super::copies::Copies::new(places),
             ending: None,
             forgets: false,
             next_seat: None,

@@ -203,7 +203,10 @@ impl Service {
         }
         let of_access = self.change_of_access(&ask).map(|verb| Ok((verb?, None)));
         match of_access.unwrap_or_else(|| change(&ask)) {
-            Ok((verb, goal)) => match self.wanted_by(&verb) {
+            Ok((verb, goal)) => match self
+                .may_start_from(&verb)
+                .and_then(|()| self.wanted_by(&verb))
+            {
                 Ok(Some(wanted)) => self.ask_beforehand(ask, wanted),
                 Ok(None) => self.make_when_disks_allow(ask, verb, goal),
                 Err(problem) => ask.reply.fail(problem),

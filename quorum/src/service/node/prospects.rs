@@ -1,6 +1,7 @@
 //! The resources that a change makes, or gives other parameters, and what the nodes that may run them say of each.
 
 use crate::kinds::handed_on::{HandedOn, by_resource, by_settings, is_known_there, script_of};
+use crate::kinds::standby::{self, Survey};
 use crate::kinds::{COMMAND, Place, argv, open};
 use crate::service::admin::Problem;
 use quorum_core::change::{NewResource, Setting, Verb, code};
@@ -28,6 +29,8 @@ pub(super) struct Prospect {
     before: Option<Parameters>,
     /// What it looks for may come with another resource of its group.
     is_brought: bool,
+    /// Its group has it already, so the command that makes it is typed again.
+    exists: bool,
 }
 
 /// What one node says of it.
@@ -41,6 +44,15 @@ pub(super) struct ProspectSeen {
     unread: Option<String>,
     /// Why it could not run here.
     missing: Option<String>,
+    /// What is in the place of a new copy.
+    survey: Option<Survey>,
+}
+
+impl ProspectSeen {
+    /// The name of a new replicated resource, and what is in the place of its copy.
+    pub(super) fn survey(&self) -> Option<(&str, &Survey)> {
+        Some((&self.name, self.survey.as_ref()?))
+    }
 }
 
 impl Prospect {
@@ -85,6 +97,10 @@ impl Prospect {
         };
         let mut found: Vec<Self> = found;
         found.retain(|one| one.kind != UNIT);
+        for one in &mut found {
+            let group = views.groups.get(&one.group);
+            one.exists = group.is_some_and(|group| group.resources.contains_key(&one.name));
+        }
         found
     }
 
@@ -100,6 +116,7 @@ impl Prospect {
                 .collect(),
             before: None,
             is_brought: is_brought(&new.name, all),
+            exists: false,
         }
     }
 
@@ -119,6 +136,7 @@ impl Prospect {
             parameters,
             before: Some(known.parameters.clone()),
             is_brought: is_brought(name, &kinds_in(group)),
+            exists: true,
         })
     }
 
@@ -137,6 +155,7 @@ impl Prospect {
                 parameters: one.parameters.clone(),
                 before: before.cloned(),
                 is_brought: is_brought(&one.name, &all),
+                exists: known.is_some(),
             })
         });
         prospects.collect()
@@ -185,7 +204,12 @@ impl Prospect {
 
     /// Can only a node that may run it tell who does its work?
     pub(super) fn is_known_there(&self) -> bool {
-        is_known_there(&self.kind, &self.parameters)
+        is_known_there(&self.kind, &self.parameters) || self.makes_copies()
+    }
+
+    /// Whether it is a new replicated resource.
+    pub(super) fn makes_copies(&self) -> bool {
+        !self.exists && standby::is_replicated(&self.kind, &self.parameters)
     }
 
     /// Looks at it on this node, which has this name in this cluster.
@@ -206,6 +230,7 @@ impl Prospect {
                 .newly(by_resource)
                 .map(|it| (it.why(), it.instead.clone())),
             unread: unread.map(|script| script.display().to_string()),
+            survey: self.makes_copies().then(|| standby::survey(&place)),
             missing: self.missing(place),
         }
     }

@@ -140,6 +140,11 @@ impl Changes<'_> {
     }
 
     fn of_group(&self, name: &str) -> Option<String> {
+        if self.set("accepted").is_some() {
+            return Some(format!(
+                "accepted a loss, and started {name} from one of its copies"
+            ));
+        }
         let resources = self.resources();
         let is_new = |one: &Changes<'_>| one.set("kind").is_some();
         let wanted = self.set("wanted").and_then(Value::flag);

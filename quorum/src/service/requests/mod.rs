@@ -10,6 +10,7 @@
 mod access;
 mod cluster;
 mod config;
+mod copies;
 mod groups;
 mod looks;
 mod networks;
@@ -34,6 +35,7 @@ pub use cluster::{
     WantDisks, WentAlone,
 };
 pub use config::{DeleteConfig, GetConfig, SetConfig, WatchConfig};
+pub use copies::{DataCopy, GetCopies, StartGroupFrom};
 pub use groups::{
     CreateGroup, DeleteGroup, HoldGroup, MoveGroup, ReleaseGroup, RestartGroup, SetGroup,
     StartGroup, StopGroup, UnholdGroup,
@@ -134,6 +136,7 @@ requests! {
     Get    "/status"                              GetStatus        => Status;
     Get    "/pulse"                               GetPulse         => Pulse;
     Get    "/networks"                            GetNetworks      => Vec<Network>;
+    Get    "/copies"                              GetCopies        => Vec<DataCopy>;
     Get    "/check"                               GetCheck         => Check;
     Get    "/metrics"                             GetMetrics       => Metrics;
     Get    "/waiting"                             GetWaiting       => Waits;
@@ -155,6 +158,7 @@ requests! {
 
     Post   "/groups/{group}"                      CreateGroup      => Changed;
     Post   "/groups/{group}/start"                StartGroup       => Changed;
+    Post   "/groups/{group}/start-from"           StartGroupFrom   => Changed;
     Post   "/groups/{group}/stop"                 StopGroup        => Changed;
     Post   "/groups/{group}/restart"              RestartGroup     => Changed;
     Post   "/groups/{group}/move"                 MoveGroup        => Changed;

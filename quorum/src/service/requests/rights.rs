@@ -46,6 +46,7 @@ const RULES: &[Rule] = &[
     look::<super::GetNetworks>(),
     look::<super::GetHostedDisks>(),
     look::<super::GetCheck>(),
+    look::<super::GetCopies>(),
     look::<super::GetMetrics>(),
     look::<super::GetWaiting>(),
     look::<super::PlanNodeFails>(),

@@ -58,6 +58,8 @@ impl Service {
             let seen = part(seen, &of_prospects, &wanted.only);
             let is_final = self.runs(&group) && self.all_are_members(&wanted.only);
             let refusal = lacks(&units).or_else(|| prospects::handed_on(&seen));
+            let refusal =
+                refusal.or_else(|| super::super::copies::of_surveys(&seen, all_have_answered));
             let refusal = refusal.or_else(|| {
                 let seen = all_have_answered.then_some(&seen)?;
                 prospects::unread(seen).or_else(|| prospects::missing(seen).filter(|_| is_final))
@@ -83,6 +85,7 @@ impl Service {
                 return Err(about(name, problem));
             }
             prospects.retain(|one| one.is_known_there() || self.runs(name));
+            self.may_replicate(&prospects, &group.only)?;
             let wanted = Wanted {
                 units: new_units(before, group),
                 prospects,

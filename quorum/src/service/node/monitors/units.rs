@@ -66,6 +66,8 @@ fn place(unit: &Unit, spec: &Spec, around: &Surroundings) -> Place {
         assignment: unit.assignment.to_string(),
         parameters: spec.parameters.clone(),
         silent: around.silent.clone(),
+        folder: crate::kinds::standby::is_replicated(&spec.kind, &spec.parameters)
+            .then(|| around.copies.join(&unit.group).join(&unit.resource)),
     }
 }
 

@@ -34,7 +34,7 @@ impl Service {
                         | State::Due(_)
                 );
                 // A hold ends when somebody says so, or in days.
-                let moves = moves && state != State::Waiting(Wait::Hold);
+                let moves = moves && !matches!(state, State::Waiting(Wait::Hold | Wait::Copy(_)));
                 // Until the owner says that it has failed for good, another node may try it. What has failed is tried again when
                 // somebody has mended it.
                 let undecided = view.failed.is_none() && !view.held;
@@ -137,6 +137,10 @@ impl Service {
         (view.wanted && *state != State::Stopped).then(|| {
             let next = if *state == State::Waiting(Wait::Hold) {
                 "qctl cluster unhold".to_owned()
+            } else if let State::Waiting(Wait::Copy(_)) = state {
+                format!(
+                    "bring that copy back, or accept a loss: qctl group start {group} --from NODE"
+                )
             } else if let State::Lacks(..) = state {
                 format!("qctl why {group}   (it starts again when that is back)")
             } else {

@@ -1,0 +1,259 @@
+//! One DRBD device: the calls of its tools, and the handlers that the kernel calls.
+//!
+//! | file in the resource's folder | meaning |
+//! |---|---|
+//! | `drbd.conf` | the device is the cluster's; the kernel's calls of `drbdadm` find the handlers here |
+//! | `leads` | this node may be primary, so `fence-peer` waits for an answer |
+//! | `alone` | the answer: the record does not name the peer |
+//! | `link` | the two addresses of the connection |
+
+use super::settings::{Settings, is_plain};
+use super::state::{self, Disk, State};
+use crate::kinds::standby::{files, tool};
+use crate::kinds::{Outcome, Trouble};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// Where `drbdadm` looks up the configuration of a device.
+const REGISTRY: &str = "/var/run/drbd";
+/// Writes wait for the handler when the peer is lost. A failed disk is noted before it is detached.
+/// DRBD's own defaults synchronise at a few MB/s, and at 250 kB/s under load.
+const DISK_OPTIONS: [&str; 4] = [
+    "--fencing=resource-and-stonith",
+    "--on-io-error=call-local-io-error",
+    "--c-fill-target=2048",
+    "--c-min-rate=8192",
+];
+/// The cluster notices a dead node sooner than these times. They are for a cut link between live nodes.
+const NET_OPTIONS: [&str; 5] = [
+    "--protocol=C",
+    "--timeout=25",
+    "--ping-int=3",
+    "--ping-timeout=20",
+    "--connect-int=3",
+];
+const DETACHED_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct Device {
+    pub(super) settings: Settings,
+    folder: PathBuf,
+}
+
+impl Device {
+    pub(super) fn new(settings: &Settings, folder: &Path) -> Self {
+        Self {
+            settings: settings.clone(),
+            folder: folder.to_owned(),
+        }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// Whether the cluster has configured this minor since the last boot.
+    pub(super) fn is_ours(&self) -> bool {
+        self.file("drbd.conf").exists()
+    }
+
+    /// Its state; that of a device without a disk if it does not exist.
+    pub(super) fn state(&self) -> Result<State, Trouble> {
+        Ok(state::of(self.settings.minor)?.unwrap_or_default())
+    }
+
+    fn setup(&self, words: &[&str]) -> Outcome {
+        tool::quick(tool::command("drbdsetup").args(words)).map(drop)
+    }
+
+    fn of_minor(&self, verb: &str, more: &[&str]) -> Outcome {
+        let minor = self.settings.minor.to_string();
+        self.setup(&[&[verb, &minor], more].concat())
+    }
+
+    /// Changes the metadata of a volume that is not attached.
+    pub(super) fn meta(&self, words: &[&str]) -> Outcome {
+        let mut command = tool::command("drbdmeta");
+        command.args(["--force", &self.settings.minor.to_string(), "v08"]);
+        command
+            .arg(&self.settings.volume)
+            .arg("internal")
+            .args(words);
+        // The bitmap of a large volume takes minutes to write.
+        tool::run(&mut command, &mut |_| Ok(())).map(drop)
+    }
+
+    /// Attaches the volume, without any connection. `failed` is the file that notes an I/O error.
+    pub(super) fn up(&self, me: IpAddr, failed: &Path) -> Outcome {
+        let Settings { name, minor, .. } = &self.settings;
+        let config = self.file("drbd.conf");
+        files::put(&config, &self.config(me, failed)?)?;
+        files::make_folder(Path::new(REGISTRY))?;
+        for link in self.registrations() {
+            files::remove(&link)?;
+            std::os::unix::fs::symlink(&config, &link).map_err(files::at(&link))?;
+        }
+        if state::of(*minor)?.is_none() {
+            self.setup(&["new-resource", name])?;
+            self.setup(&["new-minor", name, &minor.to_string(), "0"])?;
+        }
+        self.meta(&["apply-al"])?;
+        let volume = self.settings.volume.to_string_lossy();
+        let disks = [&volume, &volume, "internal"];
+        self.of_minor("attach", &[&disks[..], &DISK_OPTIONS].concat())
+    }
+
+    /// The kernel names the resource for `fence-peer`, and the minor for other handlers.
+    fn registrations(&self) -> [PathBuf; 2] {
+        let Settings { name, minor, .. } = &self.settings;
+        [format!("minor-{minor}"), format!("resource-{name}")]
+            .map(|what| Path::new(REGISTRY).join(format!("drbd-{what}.conf")))
+    }
+
+    /// `drbdadm` reads only the handlers here, but accepts no resource without two hosts. It recognises
+    /// this host by its address; the other address is never used.
+    fn config(&self, me: IpAddr, failed: &Path) -> Result<String, Trouble> {
+        let (folder, failed) = (self.folder.to_string_lossy(), failed.to_string_lossy());
+        if !is_plain(&folder) || !is_plain(&failed) {
+            let why = format!("DRBD's handlers cannot name the files in {folder}");
+            return Err(Trouble(why));
+        }
+        let Settings {
+            name,
+            minor,
+            volume,
+            port,
+            ..
+        } = &self.settings;
+        let volume = volume.display();
+        let family = if me.is_ipv4() { "ipv4" } else { "ipv6" };
+        let me = SocketAddr::new(me, *port);
+        Ok(format!(
+            r#"global {{ usage-count no; }}
+resource {name} {{
+    device minor {minor}; disk "{volume}"; meta-disk internal;
+    handlers {{
+        fence-peer "while test -e {folder}/leads; do test -e {folder}/alone && exit 7; sleep 0.05; done; exit 1";
+        local-io-error "echo >{failed}; sync {failed} $(dirname {failed})";
+    }}
+    floating {family} {me};
+    floating ipv4 192.0.2.255:1;
+}}
+"#
+        ))
+    }
+
+    /// Removes the device. Its data stays.
+    pub(super) fn down(&self) -> Outcome {
+        if state::of(self.settings.minor)?.is_some() {
+            self.cut()?;
+            self.setup(&["down", &self.settings.name])?;
+        }
+        for link in self.registrations() {
+            files::remove(&link)?;
+        }
+        files::remove(&self.file("drbd.conf"))
+    }
+
+    fn endpoint(&self, address: IpAddr) -> String {
+        let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
+        format!("{family}:{}", SocketAddr::new(address, self.settings.port))
+    }
+
+    /// Whether its last connection was made to this address.
+    pub(super) fn is_linked_to(&self, peer: IpAddr) -> bool {
+        let link = files::read(&self.file("link")).unwrap_or_default();
+        link.split(' ').nth(1) == Some(&self.endpoint(peer))
+    }
+
+    /// Begins to connect. A standby gives up its own changes if both copies have some.
+    pub(super) fn connect(&self, me: IpAddr, peer: IpAddr, is_standby: bool) -> Outcome {
+        let (me, peer) = (self.endpoint(me), self.endpoint(peer));
+        files::put(&self.file("link"), &format!("{me} {peer}"))?;
+        let mut words = vec!["connect", &self.settings.name, &me, &peer];
+        words.extend(NET_OPTIONS);
+        words.extend(is_standby.then_some("--discard-my-data"));
+        self.setup(&words)
+    }
+
+    /// Drops the connection as a cut cable would.
+    pub(super) fn cut(&self) -> Outcome {
+        let link = files::read(&self.file("link")).unwrap_or_default();
+        let Some((me, peer)) = link.split_once(' ') else {
+            return Ok(());
+        };
+        if !self.state()?.has_network {
+            return Ok(());
+        }
+        let cut = self.setup(&["disconnect", me, peer, "--force"]);
+        // The connection may have ended by itself.
+        if self.state()?.has_network {
+            cut
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether writes continue without the peer.
+    pub(super) fn is_alone(&self) -> bool {
+        self.file("alone").exists()
+    }
+
+    pub(super) fn set_alone(&self, is_alone: bool) -> Outcome {
+        if is_alone {
+            files::put(&self.file("alone"), "")
+        } else {
+            files::remove(&self.file("alone"))
+        }
+    }
+
+    /// From now on `fence-peer` waits for an answer, instead of failing at once.
+    pub(super) fn lead(&self) -> Outcome {
+        files::put(&self.file("leads"), "")
+    }
+
+    /// From now on `fence-peer` fails, so suspended writes stay suspended.
+    pub(super) fn resign(&self) -> Outcome {
+        self.set_alone(false)?;
+        files::remove(&self.file("leads"))
+    }
+
+    pub(super) fn promote(&self, is_forced: bool) -> Outcome {
+        self.of_minor("primary", is_forced.then_some("--force").as_slice())
+    }
+
+    /// It fails while the device is open.
+    pub(super) fn demote(&self) -> Outcome {
+        if self.is_ours() && self.state()?.is_primary {
+            self.of_minor("secondary", &[])?;
+        }
+        self.resign()
+    }
+
+    /// Makes all I/O of a disconnected primary fail, so that whatever has the device open can end.
+    pub(super) fn fail_io(&self) -> Outcome {
+        if self.state()?.disk != Disk::Detached {
+            self.of_minor("detach", &["--force"])?;
+        }
+        // While the disk is still failing, `resume-io` would write a new generation to it.
+        let began = Instant::now();
+        while self.state()?.disk != Disk::Detached {
+            if began.elapsed() > DETACHED_WITHIN {
+                return Err(Trouble("DRBD does not detach its disk".into()));
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        if self.state()?.is_suspended {
+            self.of_minor("resume-io", &[])?;
+        }
+        Ok(())
+    }
+
+    /// The size of the device.
+    pub(super) fn kib(&self) -> Option<u64> {
+        let path = format!("/sys/block/drbd{}/size", self.settings.minor);
+        let sectors: u64 = files::read(Path::new(&path))?.trim().parse().ok()?;
+        Some(sectors / 2)
+    }
+}

@@ -1,0 +1,96 @@
+//! `mirror`: a volume that DRBD 8.4 keeps on two nodes, as the block device `/dev/drbdN`.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `settings` | the parameters |
+//! | `state` | what the kernel reports |
+//! | `device` | the calls of `drbdsetup` and `drbdmeta`, and the handlers that the kernel calls |
+//! | `copy` | the standby part |
+//! | `volume` | what is on a volume before a mirror is made there |
+//!
+//! Invariants:
+//! * a primary that loses its peer suspends its writes until the file `alone` exists, and the service
+//!   makes that file only after an entry without the peer;
+//! * `primary --force` is used only for a copy that an operator has chosen;
+//! * every disconnect is forced, because a polite one makes DRBD call a current copy outdated.
+
+mod copy;
+mod device;
+mod settings;
+mod state;
+mod volume;
+
+pub(super) use copy::standby;
+pub(super) use volume::survey;
+pub use volume::{Existing, existing};
+
+use super::standby::{folder, gate};
+use super::{Kind, Outcome, Place, Trouble};
+use device::Device;
+use settings::Settings;
+use state::Disk;
+use std::time::{Duration, Instant};
+
+/// udev opens a device for a moment after each change.
+const CLOSED_WITHIN: Duration = Duration::from_secs(5);
+
+/// A mirror by its parameters.
+///
+/// # Errors
+/// What is wrong with the parameters.
+pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+    let settings = Settings::new(&place)?;
+    Ok(Box::new(Mirror { place, settings }))
+}
+
+struct Mirror {
+    place: Place,
+    settings: Settings,
+}
+
+impl Mirror {
+    fn device(&self) -> Result<Device, Trouble> {
+        Ok(Device::new(&self.settings, folder(&self.place)?))
+    }
+}
+
+impl Kind for Mirror {
+    fn fits(&mut self) -> Outcome {
+        volume::is_usable(&self.settings)
+    }
+
+    fn start(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+        let device = self.device()?;
+        let is_outdated = device.state()?.disk == Disk::Outdated;
+        device.promote(is_outdated && gate::is_forced(folder(&self.place)?))
+    }
+
+    fn check(&mut self, _thorough: bool) -> Outcome {
+        let state = self.device()?.state()?;
+        if !state.is_primary {
+            return Err(Trouble("DRBD is no longer primary".into()));
+        }
+        if state.disk != Disk::Whole && !state.is_in_sync {
+            return Err(Trouble(
+                "its disk has failed, and no other copy is connected".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    fn stop(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+        let (device, began) = (self.device()?, Instant::now());
+        loop {
+            match device.demote() {
+                Err(_) if began.elapsed() < CLOSED_WITHIN => {
+                    std::thread::sleep(Duration::from_millis(100));
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    fn clear(&mut self) -> Outcome {
+        self.device()?.demote()
+    }
+}

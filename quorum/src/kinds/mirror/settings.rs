@@ -1,0 +1,107 @@
+//! The parameters of a mirror, checked without a look at the host.
+
+use crate::kinds::standby::{check_names, parameter};
+use crate::kinds::{Place, Trouble};
+use quorum_core::views::{Prefix, check_name};
+use std::num::NonZeroU16;
+use std::path::PathBuf;
+
+/// Names that the kernel gives in the order in which it finds disks.
+const PASSING_NAMES: [&str; 7] = ["sd", "vd", "xvd", "hd", "nvme", "dm-", "drbd"];
+/// The port of minor 0.
+const FIRST_PORT: u16 = 7700;
+const MINOR_MAX: u16 = 9999;
+
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    /// The name of the DRBD resource.
+    pub(super) name: String,
+    /// It was made by somebody else, and is taken over.
+    pub(super) is_adopted: bool,
+    pub(super) volume: PathBuf,
+    pub(super) minor: u16,
+    pub(super) port: u16,
+    pub(super) network: Option<Prefix>,
+}
+
+impl Settings {
+    pub(super) fn new(place: &Place) -> Result<Self, Trouble> {
+        check_names(place)?;
+        let wrong = |why: String| Err(Trouble(why));
+        let Some(volume) = place.parameters.get("volume") else {
+            return wrong("which volume? Add volume=/dev/vg0/db".into());
+        };
+        let Some(below) = volume.strip_prefix("/dev/").filter(|_| is_plain(volume)) else {
+            return wrong(format!("{volume:?} is not a device such as /dev/vg0/db"));
+        };
+        let is_passing = |name: &&str| below.starts_with(name) && !below.contains('/');
+        if PASSING_NAMES.iter().any(is_passing) {
+            return wrong(format!(
+                "{volume} can be another disk after the next boot: use a logical volume, or a name in \
+                 /dev/disk/by-partlabel"
+            ));
+        }
+        let minor = parameter::<u16>(place, "minor", "100")?;
+        let Some(minor) = minor.filter(|minor| *minor <= MINOR_MAX) else {
+            return wrong(format!(
+                "which device? Add minor=100 for /dev/drbd100, or another number up to {MINOR_MAX}"
+            ));
+        };
+        let adopted = place.parameters.get("resource");
+        if let Some(Err(why)) = adopted.map(|name| check_name(name)) {
+            return wrong(format!("the name of the DRBD resource {why}"));
+        }
+        let port = parameter::<NonZeroU16>(place, "port", "7800")?;
+        Ok(Self {
+            name: adopted.cloned().unwrap_or_else(|| format!("qctl-{minor}")),
+            is_adopted: adopted.is_some(),
+            volume: volume.into(),
+            minor,
+            port: port.map_or(FIRST_PORT + minor, NonZeroU16::get),
+            network: parameter(place, "network", "10.1.0.0/24")?,
+        })
+    }
+}
+
+/// Whether a path needs no quoting, in DRBD's configuration or in the shell that runs its handlers.
+pub(super) fn is_plain(path: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-_.:+".contains(c);
+    path.chars().all(is_plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Settings;
+    use crate::kinds::Place;
+
+    fn settings(words: &str) -> Result<Settings, String> {
+        let pairs = words.split(' ').filter_map(|word| word.split_once('='));
+        let place = Place {
+            kind: "mirror".into(),
+            parameters: pairs.map(|(a, b)| (a.into(), b.into())).collect(),
+            ..Place::default()
+        };
+        Settings::new(&place).map_err(|why| why.0)
+    }
+
+    #[test]
+    fn wrong_parameters_are_refused_with_the_reason() {
+        for (words, why) in [
+            ("minor=1", "which volume"),
+            ("volume=/dev/vg/db", "which device"),
+            ("volume=/dev/vg/db minor=10000", "which device"),
+            ("volume=/dev/sdb minor=1", "another disk"),
+            ("volume=/dev/vg/\";x minor=1", "not a device"),
+            ("volume=/dev/vg/db minor=1 port=0", "port=7800"),
+            ("volume=/dev/vg/db minor=1 resource=a;b", "the name of"),
+            ("volume=/dev/vg/db minor=1 size=1", "no parameter"),
+        ] {
+            let said = settings(words).unwrap_err();
+            assert!(said.contains(why), "{words}: {said}");
+        }
+        assert_eq!(
+            settings("volume=/dev/vdata/db minor=100").unwrap().port,
+            7800
+        );
+    }
+}

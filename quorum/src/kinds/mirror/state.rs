@@ -1,0 +1,128 @@
+//! The state of a DRBD device, from `/proc/drbd`. Reading it starts no process and never waits for I/O.
+
+use crate::kinds::Trouble;
+use crate::kinds::standby::{files, tool};
+use std::path::Path;
+
+/// The local disk of a device.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Disk {
+    #[default]
+    Detached,
+    /// It is being detached.
+    Failing,
+    /// It is being attached, or is negotiating with its peer.
+    Changing,
+    Inconsistent,
+    Outdated,
+    /// `Consistent` or `UpToDate`. Only the cluster's record knows whether it is current.
+    Whole,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct State {
+    pub(super) is_primary: bool,
+    pub(super) is_peer_primary: bool,
+    pub(super) disk: Disk,
+    /// It is connected, or tries to connect.
+    pub(super) has_network: bool,
+    /// The peer is connected and has every write.
+    pub(super) is_in_sync: bool,
+    pub(super) is_sync_target: bool,
+    pub(super) is_suspended: bool,
+    pub(super) out_of_sync_kib: u64,
+}
+
+/// The state of this minor, if it exists. It loads the module where that is missing.
+pub(super) fn of(minor: u16) -> Result<Option<State>, Trouble> {
+    let read = || files::read(Path::new("/proc/drbd"));
+    let text = match read() {
+        Some(text) => text,
+        None => {
+            let loaded = tool::quick(tool::command("modprobe").arg("drbd"));
+            loaded.map_err(|why| Trouble(format!("this kernel has no DRBD: {why}")))?;
+            read().unwrap_or_default()
+        }
+    };
+    parse(&text, minor)
+}
+
+fn parse(text: &str, minor: u16) -> Result<Option<State>, Trouble> {
+    if !text.starts_with("version: 8.4.") {
+        let found = text.lines().next().unwrap_or("no version");
+        return Err(Trouble(format!(
+            "a mirror needs DRBD 8.4, which comes with Linux; the loaded module has {found}"
+        )));
+    }
+    let begin = format!("{minor}: ");
+    let mut lines = text.lines().map(str::trim_start);
+    let Some(line) = lines.find_map(|line| line.strip_prefix(&begin)) else {
+        return Ok(None);
+    };
+    let connection = field(line, "cs:");
+    if connection == "Unconfigured" {
+        return Ok(Some(State::default()));
+    }
+    let pair = |name| field(line, name).split_once('/').unwrap_or_default();
+    let ((role, peer_role), (disk, peer_disk)) = (pair("ro:"), pair("ds:"));
+    let flags = line.split_whitespace().next_back().unwrap_or_default();
+    let counts = lines.next().unwrap_or_default();
+    Ok(Some(State {
+        is_primary: role == "Primary",
+        is_peer_primary: peer_role == "Primary",
+        disk: match disk {
+            "Diskless" => Disk::Detached,
+            "Failed" => Disk::Failing,
+            "Inconsistent" => Disk::Inconsistent,
+            "Outdated" => Disk::Outdated,
+            "Consistent" | "UpToDate" => Disk::Whole,
+            _ => Disk::Changing,
+        },
+        has_network: connection != "StandAlone",
+        is_in_sync: ["Connected", "VerifyS", "VerifyT"].contains(&connection)
+            && peer_disk == "UpToDate",
+        is_sync_target: ["SyncTarget", "PausedSyncT"].contains(&connection),
+        is_suspended: flags.starts_with('s'),
+        out_of_sync_kib: field(counts, "oos:").parse().unwrap_or_default(),
+    }))
+}
+
+fn field<'a>(line: &'a str, name: &str) -> &'a str {
+    let mut words = line.split_whitespace();
+    let found = words.find_map(|word| word.strip_prefix(name));
+    found.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Disk, State, parse};
+
+    const TEXT: &str = "version: 8.4.11 (api:1/proto:86-101)
+srcversion: 0
+ 1: cs:Unconfigured
+10: cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----
+    ns:0 nr:8 dw:8 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:4096
+100: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s---d-
+    ns:0 nr:0 dw:0 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:0
+";
+
+    #[test]
+    fn each_minor_is_read_from_its_own_lines() {
+        let state = |minor| parse(TEXT, minor).unwrap();
+        assert_eq!((state(0), state(1)), (None, Some(State::default())));
+        let target = state(10).unwrap();
+        assert!(target.is_sync_target && !target.is_in_sync && target.is_peer_primary);
+        assert_eq!(
+            (target.disk, target.out_of_sync_kib),
+            (Disk::Inconsistent, 4096)
+        );
+        let waiting = state(100).unwrap();
+        assert!(waiting.is_primary && waiting.is_suspended && waiting.has_network);
+        assert!(
+            parse("version: 9.3.3 (api:2)\n", 1)
+                .unwrap_err()
+                .0
+                .contains("9.3.3")
+        );
+    }
+}

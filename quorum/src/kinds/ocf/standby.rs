@@ -1,0 +1,141 @@
+//! The standby part of a promotable agent: an unpromoted instance on each other node.
+//!
+//! An agent cannot hold back writes, and does not report what its standbys have. So a copy counts as
+//! current when it runs as a standby of the present primary, and its agent has not set a negative score.
+//!
+//! | file in the resource's folder | meaning |
+//! |---|---|
+//! | `tools` | stand-ins for the programs of Pacemaker that agents call |
+//! | `primary` | the address of the primary, while this copy is a standby |
+//! | `promoted` | this copy is the primary |
+//! | `attribute.NAME` | what the agent has stored with those programs |
+
+use super::ROOT;
+use super::agent::{Agent, Answer};
+use crate::kinds::standby::{
+    Progress, Sight, Site, Source, Stand, Standby, awaited, files, folder,
+};
+use crate::kinds::{Outcome, Place, Trouble};
+use quorum_core::copies::{Data, Link};
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const TOOLS: [&str; 4] = ["crm_attribute", "crm_master", "crm_mon", "cibadmin"];
+const MONITOR_EVERY: Duration = Duration::from_secs(5);
+
+pub(in crate::kinds) fn standby(place: Place, notes: &Path) -> Result<Box<dyn Standby>, Trouble> {
+    let folder = folder(&place)?.to_owned();
+    // Programs cannot be run from /run on most hosts.
+    let tools = notes.join("tools");
+    files::make_folder(&tools)?;
+    for name in TOOLS {
+        let tool = tools.join(name);
+        files::put(&tool, include_str!("tools.sh"))?;
+        fs::set_permissions(&tool, Permissions::from_mode(0o755)).map_err(files::at(&tool))?;
+    }
+    if !folder.join("tools").exists() {
+        symlink(&tools, folder.join("tools")).map_err(files::at(&folder))?;
+    }
+    Ok(Box::new(Instance {
+        agent: Agent::new(Path::new(ROOT), place)?,
+        folder,
+        monitored: None,
+    }))
+}
+
+struct Instance {
+    agent: Agent,
+    folder: PathBuf,
+    /// When it was last checked, and whether it ran.
+    monitored: Option<(Instant, bool)>,
+}
+
+impl Instance {
+    fn runs(&mut self) -> Result<bool, Trouble> {
+        if let Some((_, runs)) = self
+            .monitored
+            .filter(|(at, _)| at.elapsed() < MONITOR_EVERY)
+        {
+            return Ok(runs);
+        }
+        let runs = [Answer::DONE, Answer::DEGRADED].contains(&self.agent.monitor(false)?.status);
+        self.monitored = Some((Instant::now(), runs));
+        if !runs {
+            self.stop()?;
+        }
+        Ok(runs)
+    }
+
+    fn stop(&mut self) -> Outcome {
+        if self.agent.probe()?.status == Answer::PROMOTED {
+            self.agent.act("demote", &mut |_still| {})?;
+        }
+        self.agent.act("stop", &mut |_still| {})?.done()?;
+        self.monitored = None;
+        files::remove(&self.folder.join("primary"))
+    }
+}
+
+impl Standby for Instance {
+    fn look(&mut self, site: &Site) -> Result<Sight, Trouble> {
+        if !self.folder.join("promoted").exists() {
+            let runs = self.folder.join("primary").exists() && self.runs()?;
+            let score = files::read(&self.folder.join("attribute.score"));
+            let is_unfit = runs && score.is_some_and(|score| score.starts_with('-'));
+            let data = if is_unfit { Data::Partial } else { Data::Whole };
+            return Ok(Sight::new(
+                data,
+                if runs { Stand::Standby } else { Stand::Apart },
+            ));
+        }
+        let (awaited, _) = awaited::read(&self.folder);
+        let mut sight = Sight::new(Data::Whole, Stand::Primary);
+        sight
+            .links
+            .extend(awaited.iter().map(|node| (node.clone(), Link::Lost)));
+        for peer in site.peers.iter().filter(|peer| peer.is_following) {
+            let link = match awaited.contains(&peer.name) {
+                true => Link::Current,
+                false => Link::Ready,
+            };
+            sight.links.insert(peer.name.clone(), link);
+        }
+        Ok(sight)
+    }
+
+    /// An agent makes its data when it starts.
+    fn create(&mut self, _: &Site, _: &mut Progress<'_>) -> Outcome {
+        Ok(())
+    }
+
+    fn follow(&mut self, _: &Site, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
+        let primary = source.peer.address(None)?.to_string();
+        files::put(&self.folder.join("primary"), &primary)?;
+        progress("starts as a standby", None)?;
+        let started = self
+            .agent
+            .act("start", &mut |text| drop(progress(text, None)));
+        let started = started.and_then(Answer::done);
+        let followed = started.and_then(|()| self.agent.notify_promotion(&source.peer.name));
+        self.monitored = None;
+        if followed.is_err() {
+            self.stop()?;
+        }
+        followed
+    }
+
+    /// A primary that has lost its group is ended by its monitor.
+    fn part(&mut self, _: &Site) -> Outcome {
+        match self.folder.join("primary").exists() {
+            true => self.stop(),
+            false => Ok(()),
+        }
+    }
+
+    fn wait_for(&mut self, _: &Site, nodes: &BTreeSet<String>) -> Outcome {
+        awaited::note(&self.folder, nodes, true)
+    }
+}

@@ -1,0 +1,107 @@
+//! The parameters of a replicated PostgreSQL, and where this host has its programs.
+
+use crate::kinds::standby::{check_names, files, parameter};
+use crate::kinds::{Place, Trouble};
+use nix::unistd::User;
+use quorum_core::views::{Prefix, check_name};
+use std::num::NonZeroU16;
+use std::path::{Component, Path, PathBuf};
+
+/// The role `pg_checkpoint` came with this version.
+const VERSION_MIN: u32 = 15;
+const VERSION_MAX: u32 = 40;
+
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    pub(super) data: PathBuf,
+    pub(super) port: u16,
+    pub(super) user: String,
+    pub(super) network: Option<Prefix>,
+    config: Option<PathBuf>,
+    programs: Option<PathBuf>,
+}
+
+impl Settings {
+    pub(super) fn new(place: &Place) -> Result<Self, Trouble> {
+        check_names(place)?;
+        let path = |name: &str| {
+            let Some(text) = place.parameters.get(name) else {
+                return Ok(None);
+            };
+            let path = Path::new(text);
+            let is_plain = |part| matches!(part, Component::RootDir | Component::Normal(_));
+            if path.is_absolute() && path.parent().is_some() && path.components().all(is_plain) {
+                return Ok(Some(path.components().collect::<PathBuf>()));
+            }
+            Err(Trouble(format!(
+                "{name} is {text:?}, and has to be an absolute path"
+            )))
+        };
+        let missing = || Trouble("which directory? Add data=/var/lib/postgresql/15/main".into());
+        let user = place
+            .parameters
+            .get("user")
+            .map_or("postgres", String::as_str);
+        check_name(user).map_err(|why| Trouble(format!("the name of the user {why}")))?;
+        let port = parameter::<NonZeroU16>(place, "port", "5432")?;
+        Ok(Self {
+            data: path("data")?.ok_or_else(missing)?,
+            port: port.map_or(5432, NonZeroU16::get),
+            user: user.to_owned(),
+            network: parameter(place, "network", "10.1.0.0/24")?,
+            config: path("config")?,
+            programs: path("programs")?,
+        })
+    }
+
+    /// The administrator's `postgresql.conf`. Debian keeps it outside the data directory.
+    pub(super) fn config(&self) -> PathBuf {
+        let own = self.data.join("postgresql.conf");
+        let below = self.data.strip_prefix("/var/lib/postgresql").ok();
+        let debians = below.map(|below| Path::new("/etc/postgresql").join(below));
+        let debians = debians.map(|folder| folder.join("postgresql.conf"));
+        let debians = debians.filter(|file| file.exists());
+        self.config.clone().or(debians).unwrap_or(own)
+    }
+
+    /// The folder with `postgres`: that of the data's version, or else of the newest one.
+    pub(super) fn programs(&self) -> Result<PathBuf, Trouble> {
+        let version = files::read(&self.data.join("PG_VERSION"));
+        let versions = match version.map(|text| text.trim().parse().unwrap_or(0)) {
+            Some(version) if version < VERSION_MIN => {
+                let data = self.data.display();
+                let why = format!("{data} is of a PostgreSQL before {VERSION_MIN}");
+                return Err(Trouble(why));
+            }
+            Some(version) => version..=version,
+            None => VERSION_MIN..=VERSION_MAX,
+        };
+        let usual = versions.rev().flat_map(|version| {
+            [
+                format!("/usr/lib/postgresql/{version}/bin"),
+                format!("/usr/pgsql-{version}/bin"),
+            ]
+        });
+        let folders: Vec<PathBuf> = match &self.programs {
+            Some(named) => vec![named.clone()],
+            None => usual
+                .chain(["/usr/bin".into()])
+                .map(PathBuf::from)
+                .collect(),
+        };
+        let found = folders
+            .into_iter()
+            .find(|one| one.join("postgres").exists());
+        found.ok_or_else(|| {
+            Trouble(format!(
+                "this node lacks PostgreSQL {VERSION_MIN} or later (from the package postgresql), or \
+                 programs= has to name its folder"
+            ))
+        })
+    }
+
+    pub(super) fn account(&self) -> Result<User, Trouble> {
+        let found = User::from_name(&self.user).ok().flatten();
+        found.ok_or_else(|| Trouble(format!("this node has no user {}", self.user)))
+    }
+}

@@ -1,0 +1,153 @@
+//! The standby part of a type of others: the actions `current`, `create`, `follow`, `demote`, `await`
+//! and `lost` of its program.
+
+use super::{Program, status};
+use crate::kinds::standby::{Peer, Progress, Sight, Site, Source, Stand, Standby, awaited, folder};
+use crate::kinds::{Outcome, Place, Trouble};
+use quorum_core::copies::{Data, Link};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The answer to `current`.
+#[derive(Deserialize)]
+pub(super) struct Described {
+    data: Content,
+    role: Stand,
+    #[serde(default)]
+    percent: Option<f32>,
+    #[serde(default)]
+    others: BTreeMap<String, Other>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Content {
+    Empty,
+    Partial,
+    Whole,
+    Failed,
+}
+
+/// Another copy, as its primary sees it.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Other {
+    Absent,
+    Behind,
+    Near,
+    Current,
+}
+
+pub(in crate::kinds) fn standby(place: Place) -> Result<Box<dyn Standby>, Trouble> {
+    Ok(Box::new(Program::new(place)?))
+}
+
+impl Program {
+    /// Calls an action with these further fields in its input.
+    fn tell(
+        &mut self,
+        action: &str,
+        site: &Site,
+        more: Value,
+        say: &mut dyn FnMut(&str),
+    ) -> Outcome {
+        self.know(site, more);
+        self.act(action, false, say)
+    }
+
+    fn know(&mut self, site: &Site, more: Value) {
+        self.more = more.as_object().cloned().unwrap_or_default();
+        let peers: Vec<Value> = site.peers.iter().map(described).collect();
+        self.more.insert("peers".into(), peers.into());
+    }
+}
+
+fn described(peer: &Peer) -> Value {
+    json!({ "node": peer.name, "addresses": peer.addresses })
+}
+
+impl Standby for Program {
+    fn look(&mut self, site: &Site) -> Result<Sight, Trouble> {
+        self.know(site, Value::Null);
+        self.description()?;
+        let answer = self.call("current", false, &mut |_progress| {})?;
+        let missing = || {
+            Trouble(format!(
+                "{} current: it has written no \"copy\"",
+                self.command[0]
+            ))
+        };
+        let copy = self.done("current", answer)?.copy.ok_or_else(missing)?;
+        let data = match copy.data {
+            Content::Empty => Data::Empty,
+            Content::Partial => Data::Partial,
+            Content::Whole => Data::Whole,
+            Content::Failed => Data::Failed,
+        };
+        let mut sight = Sight::new(data, copy.role);
+        let reached = |percent: f32| (0..=1000).rfind(|part| f32::from(*part) <= percent * 10.0);
+        sight.filled = copy.percent.and_then(reached);
+        // The note is written before `await` and after `lost`, so it lists all that writes may wait for.
+        let (awaited, confirmed) = awaited::read(folder(&self.place)?);
+        for node in copy.others.keys().chain(&awaited) {
+            let other = copy.others.get(node).copied().unwrap_or(Other::Absent);
+            let link = match (awaited.contains(node), other) {
+                (true, _) if !confirmed => Link::Lost,
+                (true, Other::Absent) => Link::Lost,
+                (true, Other::Current) => Link::Current,
+                (true, Other::Behind | Other::Near) => Link::Awaited,
+                (false, Other::Absent | Other::Behind) => Link::Apart,
+                (false, Other::Near | Other::Current) => Link::Ready,
+            };
+            sight.links.insert(node.clone(), link);
+        }
+        Ok(sight)
+    }
+
+    fn create(&mut self, site: &Site, progress: &mut Progress<'_>) -> Outcome {
+        self.tell("create", site, Value::Null, &mut |text| {
+            drop(progress(text, None));
+        })
+    }
+
+    fn follow(&mut self, site: &Site, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
+        let more = json!({ "primary": described(source.peer), "anew": source.anew });
+        self.tell("follow", site, more, &mut |text| drop(progress(text, None)))
+    }
+
+    fn part(&mut self, site: &Site) -> Outcome {
+        self.tell("demote", site, Value::Null, &mut |_progress| {})
+    }
+
+    fn wait_for(&mut self, site: &Site, nodes: &BTreeSet<String>) -> Outcome {
+        let folder = folder(&self.place)?.to_owned();
+        let (before, _) = awaited::read(&folder);
+        awaited::note(&folder, &(&before | nodes), false)?;
+        for (action, which) in [("await", nodes - &before), ("lost", &before - nodes)] {
+            if !which.is_empty() {
+                let more = json!({ "nodes": which, "awaited": nodes });
+                self.tell(action, site, more, &mut |_progress| {})?;
+            }
+        }
+        awaited::note(&folder, nodes, true)
+    }
+
+    fn prepare(&mut self, _: &Site, _: bool) -> Outcome {
+        awaited::note(folder(&self.place)?, &BTreeSet::new(), true)
+    }
+
+    fn retire(&mut self, site: &Site) -> Outcome {
+        self.know(site, Value::Null);
+        let answer = self.call("demote", false, &mut |_progress| {})?;
+        match answer.status {
+            status::UNKNOWN_ACTION => Ok(()),
+            _ => self.done("demote", answer).map(drop),
+        }
+    }
+
+    fn interval(&self) -> Duration {
+        Duration::from_millis(250)
+    }
+}

@@ -1,0 +1,30 @@
+//! The copies that a primary was asked to wait for, for types that are not asked about it.
+
+use super::files;
+use crate::kinds::Outcome;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The first line of a note whose change has not been confirmed.
+const CHANGING: &str = "(changing)";
+
+/// What [`note`] was last given.
+pub(in crate::kinds) fn read(folder: &Path) -> (BTreeSet<String>, bool) {
+    let text = files::read(&folder.join("awaited")).unwrap_or_default();
+    let nodes = text.lines().filter(|line| *line != CHANGING);
+    (
+        nodes.map(str::to_owned).collect(),
+        !text.starts_with(CHANGING),
+    )
+}
+
+pub(in crate::kinds) fn note(
+    folder: &Path,
+    nodes: &BTreeSet<String>,
+    is_confirmed: bool,
+) -> Outcome {
+    let first = (!is_confirmed).then_some(CHANGING);
+    let lines = first.into_iter().chain(nodes.iter().map(String::as_str));
+    let text: String = lines.map(|line| format!("{line}\n")).collect();
+    files::put(&folder.join("awaited"), &text)
+}

@@ -1,0 +1,95 @@
+//! The small files in which copies keep their state. A reader finds a whole file or the previous one.
+
+use crate::kinds::{Outcome, Trouble};
+use std::fs::{self, File, OpenOptions, Permissions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
+use std::path::Path;
+
+/// No such file is longer; the longest is a copy of `pg_hba.conf`.
+const BYTES_MAX: u64 = 4 << 20;
+
+/// Names the file in an error.
+pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Trouble {
+    move |error| Trouble(format!("{}: {error}", path.display()))
+}
+
+/// Its text, unless it is missing or unreadable.
+pub(crate) fn read(path: &Path) -> Option<String> {
+    let mut text = Vec::new();
+    let mut file = File::open(path).ok()?.take(BYTES_MAX);
+    file.read_to_end(&mut text).ok()?;
+    Some(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Writes a file that only this user can read.
+pub(crate) fn put(path: &Path, text: &str) -> Outcome {
+    write(path, text, None, false).map_err(at(path))
+}
+
+/// Writes a file that only that user can read.
+pub(crate) fn put_for(path: &Path, text: &str, user: u32) -> Outcome {
+    write(path, text, Some(user), false).map_err(at(path))
+}
+
+/// Writes a file that survives a loss of power.
+pub(crate) fn keep(path: &Path, text: &str) -> Outcome {
+    write(path, text, None, true).map_err(at(path))
+}
+
+fn write(path: &Path, text: &str, user: Option<u32>, is_durable: bool) -> io::Result<()> {
+    let new = path.with_extension(format!("{}.new", std::process::id()));
+    // The folder may belong to another user, who must not redirect this write by a link.
+    let _was_gone = fs::remove_file(&new);
+    let mut options = OpenOptions::new();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&new)?;
+    fchown(&file, user, None)?;
+    file.write_all(text.as_bytes())?;
+    if is_durable {
+        file.sync_all()?;
+    }
+    fs::rename(&new, path)?;
+    match path.parent().filter(|_| is_durable) {
+        Some(folder) => File::open(folder)?.sync_all(),
+        None => Ok(()),
+    }
+}
+
+/// Removes a file, if it is there.
+pub(crate) fn remove(path: &Path) -> Outcome {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(at(path)(error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Removes a file so that a loss of power does not bring it back.
+pub(crate) fn forget(path: &Path) -> Outcome {
+    if !path.exists() {
+        return Ok(());
+    }
+    remove(path)?;
+    path.parent().map_or(Ok(()), sync)
+}
+
+/// Makes the entries of a folder durable.
+pub(crate) fn sync(folder: &Path) -> Outcome {
+    let synced = File::open(folder).and_then(|folder| folder.sync_all());
+    synced.map_err(at(folder))
+}
+
+/// Makes a folder and those above it, which every user may enter whatever the umask is.
+pub(crate) fn make_folder(folder: &Path) -> Outcome {
+    if folder.is_dir() {
+        return Ok(());
+    }
+    let above = folder.parent().unwrap_or(Path::new("/"));
+    make_folder(above)?;
+    fs::create_dir_all(folder).map_err(at(folder))?;
+    fs::set_permissions(folder, Permissions::from_mode(0o755)).map_err(at(folder))?;
+    sync(above)
+}

@@ -1,0 +1,337 @@
+//! This node's copies of replicated groups.
+//!
+//! ```text
+//!   database, members ──► a thread for each group ──► questions ──► the owner
+//!                           │ looks, acts                reports ──► the other nodes, for status
+//!                           ▼
+//!                         DRBD, PostgreSQL, …
+//! ```
+//!
+//! The deciding thread only passes values on. Reports are volatile, and no safety depends on them.
+
+mod documents;
+mod refusals;
+mod replica;
+mod report;
+
+pub(super) use refusals::of_surveys;
+pub(super) use report::Reports;
+
+use super::canvass::Question as Asked;
+use super::{Letter, Places, Service, clock, telling};
+use crate::host::now;
+use crate::kinds::Place;
+use crate::kinds::standby::{Peer, Site};
+use quorum_core::change::Verb;
+use quorum_core::copies::{Duty, Others, Question};
+use quorum_core::ids::{NodeNumber, Position};
+use quorum_core::node::{Answer, Message};
+use quorum_core::views::{self, Group};
+use quorum_core::{Instant, SharedMap};
+use replica::{Charge, Mail};
+use report::Report;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+/// The tickets of questions begin here, far above those of people.
+const FIRST_TICKET: u64 = 1 << 62;
+/// The threads get news of the members this often, and news of the database at once.
+const MIND_EVERY: Duration = Duration::from_millis(50);
+/// A node that is not heard for this long loses its place in the record.
+const ABSENT_AFTER: Duration = Duration::from_millis(250);
+/// Reports are repeated, because a connection may have lost one.
+const REPORT_EVERY: Duration = Duration::from_secs(2);
+/// A member that has never reported is asked this often.
+const GREET_EVERY: Duration = Duration::from_millis(500);
+
+/// What the thread of a group tells the service.
+#[derive(Debug)]
+pub(super) enum Note {
+    /// For the owner. The number comes back with the answer.
+    Ask(u64, Question),
+    Report(Report),
+    Trouble(String),
+}
+
+/// The service's end of a thread.
+struct Kept {
+    mail: Sender<Mail>,
+    charge: Charge,
+    /// The ticket of its open question, and its own number for it.
+    asked: Option<(u64, u64)>,
+}
+
+pub(super) struct Copies {
+    places: Places,
+    known: SharedMap<String, Group>,
+    replicated: BTreeSet<String>,
+    kept: BTreeMap<String, Kept>,
+    /// What each node has reported last, this one included. A node that is here knows of copies.
+    reports: BTreeMap<NodeNumber, Reports>,
+    next_ticket: u64,
+    minded: (Position, Instant),
+    reported_at: Instant,
+}
+
+impl Copies {
+    pub(super) fn new(places: &Places) -> Self {
+        Self {
+            places: places.clone(),
+            known: SharedMap::default(),
+            replicated: BTreeSet::new(),
+            kept: BTreeMap::new(),
+            reports: BTreeMap::new(),
+            next_ticket: FIRST_TICKET,
+            minded: (Position::START, Instant::ZERO),
+            reported_at: Instant::ZERO,
+        }
+    }
+
+    pub(super) const fn owns(ticket: u64) -> bool {
+        ticket >= FIRST_TICKET
+    }
+
+    pub(super) fn answered(&mut self, ticket: u64, answer: &Answer) {
+        let entry = match answer {
+            Answer::Done { position, .. } => Some(*position),
+            Answer::Refused { .. } | Answer::TooOld | Answer::Unknown { .. } => None,
+        };
+        for kept in self.kept.values_mut() {
+            if let Some((_, number)) = kept.asked.take_if(|(open, _)| *open == ticket) {
+                let _has_ended = kept.mail.send(Mail::Answer(number, entry));
+            }
+        }
+    }
+
+    fn report(&self, node: NodeNumber, group: &str) -> Option<&Report> {
+        self.reports.get(&node)?.get(group)
+    }
+}
+
+impl Service {
+    /// Passes on what has changed to the threads of the groups.
+    pub(super) fn mind_copies(&mut self) {
+        let (at, position) = (now(), self.node.copy().position());
+        let (known, then) = self.copies.minded;
+        let is_news = position != known && !self.copies.replicated.is_empty();
+        if !is_news && at < then + MIND_EVERY {
+            return;
+        }
+        self.copies.minded = (position, at);
+        let (copies, groups) = (&mut self.copies, &self.node.views().groups);
+        for name in groups.changed_since(&copies.known) {
+            match groups.get(name).and_then(|group| group.replicated().next()) {
+                Some(_) => copies.replicated.insert(name.clone()),
+                None => copies.replicated.remove(name),
+            };
+        }
+        copies.known = groups.clone();
+        let names = copies.replicated.iter().chain(copies.kept.keys());
+        for name in names.cloned().collect::<BTreeSet<String>>() {
+            self.charge(&name, at);
+        }
+        let is_unknown = |node: &NodeNumber| !self.copies.reports.contains_key(node);
+        let since = at.saturating_since(self.copies.reported_at);
+        if since >= REPORT_EVERY && !self.copies.kept.is_empty()
+            || since >= GREET_EVERY && self.members().iter().any(is_unknown)
+        {
+            self.send_reports();
+        }
+    }
+
+    fn charge(&mut self, name: &str, at: Instant) {
+        let Some(charge) = self.charge_of(name, at) else {
+            // A database that is being fetched anew has no groups.
+            if self.node.lease().acts(at)
+                && let Some(kept) = self.copies.kept.remove(name)
+            {
+                let _has_ended = kept.mail.send(Mail::Retire);
+                self.copies.reports.entry(self.me).or_default().remove(name);
+                self.send_reports();
+            }
+            return;
+        };
+        if let Some(kept) = self.copies.kept.get_mut(name) {
+            if kept.charge != charge {
+                kept.charge = charge.clone();
+                let _has_ended = kept.mail.send(Mail::Charge(Box::new(charge)));
+            }
+            return;
+        }
+        let (letters, group) = (self.letters.clone(), name.to_owned());
+        let tell = move |note| drop(letters.send(Letter::Copies(group.clone(), Box::new(note))));
+        // Without a thread it is tried again at the next look.
+        if let Ok(mail) = replica::start(&self.copies.places, name, charge.clone(), tell) {
+            let asked = None;
+            let kept = Kept {
+                mail,
+                charge,
+                asked,
+            };
+            self.copies.kept.insert(name.to_owned(), kept);
+        }
+    }
+
+    /// What the thread of this group has to know; none if this node keeps no copy of it.
+    fn charge_of(&self, name: &str, at: Instant) -> Option<Charge> {
+        let views = self.node.views();
+        let group = views.groups.get(name)?;
+        let me = views.nodes.values().find(|node| node.number == self.me)?;
+        let has_it = group.node() == Some(&me.name) && group.replicated().next().is_some();
+        if !group.has_copy_on(&me.name) && !has_it {
+            return None;
+        }
+        let record = group.copies.as_ref();
+        let keeps_copy = |node: &&views::Node| group.has_copy_on(&node.name) && !node.evicted;
+        let others = views.nodes.values().filter(|node| node.number != self.me);
+        let others = others.filter(|node| keeps_copy(node) || group.node() == Some(&node.name));
+        let mut peers: Vec<Peer> = others.map(|node| self.peer(group, node, at)).collect();
+        peers.sort_by_key(|peer| !record.is_some_and(|record| record.names(&peer.name)));
+        let report = |peer: &Peer| self.copies.report(NodeNumber(peer.number), name);
+        let mut duty = Duty::default();
+        duty.me.clone_from(&me.name);
+        // A node that has left hears of no further change, so it follows nobody.
+        duty.assignment = group
+            .assignment
+            .clone()
+            .filter(|_| has_it || !self.node.has_left());
+        duty.record.clone_from(&group.copies);
+        duty.is_doubted = record.is_some_and(|record| record.is_doubted(&views.cluster));
+        duty.is_fresh = self.node.lease().acts(at) || self.node.has_left();
+        let present = peers.iter().filter(|peer| peer.is_present);
+        duty.present = present.map(|peer| peer.name.clone()).collect();
+        let has_data = |peer: &&Peer| report(peer).is_some_and(|report| report.has_data);
+        let has_looked = |peer| report(peer).is_some_and(|report| report.has_looked);
+        duty.others = match peers.iter().find(has_data) {
+            _ if record.is_some() => Others::Unknown,
+            Some(peer) => Others::DataOn(peer.name.clone()),
+            None if peers.iter().all(has_looked) => Others::Empty,
+            None => Others::Unknown,
+        };
+        let assignment = group.assignment.as_ref().map(|one| one.at.to_string());
+        let primary = peers.iter().find(|peer| group.node() == Some(&peer.name));
+        let leading = primary
+            .and_then(report)
+            .filter(|one| one.leads == assignment);
+        let place = |resource: &views::Resource| Place {
+            kind: resource.kind.clone(),
+            cluster: self.seat.name.clone(),
+            node: me.name.clone(),
+            group: name.to_owned(),
+            resource: resource.name.clone(),
+            parameters: resource.parameters.clone(),
+            folder: Some(self.copies.places.copies().join(name).join(&resource.name)),
+            ..Place::default()
+        };
+        Some(Charge {
+            keys: leading.map(|one| one.keys.clone()).unwrap_or_default(),
+            places: group.replicated().map(place).collect(),
+            site: Site {
+                me: self.peer(group, me, at),
+                peers,
+            },
+            duty,
+        })
+    }
+
+    fn peer(&self, group: &Group, node: &views::Node, at: Instant) -> Peer {
+        let seen = self.node.others().find(|other| other.node == node.number);
+        let is_heard = seen.is_some_and(|seen| seen.heard || at < seen.since + ABSENT_AFTER);
+        let report = self.copies.report(node.number, &group.name);
+        let follows = report
+            .filter(|one| one.is_whole)
+            .and_then(|one| one.follows.as_ref());
+        let assignment = group.assignment.as_ref().map(|one| one.at.to_string());
+        let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
+        let addresses = addresses.map(|address: SocketAddr| address.ip());
+        let views = self.node.views();
+        Peer {
+            name: node.name.clone(),
+            number: node.number.0,
+            addresses: addresses.filter(|one| views.serves_cluster(*one)).collect(),
+            is_present: is_heard && !node.leaving && group.has_copy_on(&node.name),
+            is_following: follows.is_some() && follows == assignment.as_ref(),
+        }
+    }
+
+    /// The thread of a group has something to say.
+    pub(super) fn copies_noted(&mut self, group: String, note: Note) {
+        match note {
+            Note::Ask(number, question) => self.ask_for_record(group, number, question),
+            Note::Report(report) if self.copies.kept.contains_key(&group) => {
+                let own = self.copies.reports.entry(self.me).or_default();
+                own.insert(group, report);
+                self.send_reports();
+            }
+            Note::Report(_) => {}
+            Note::Trouble(why) => {
+                let node = self.name_of(self.me);
+                let text = format!("{group}: the copy on {node}: {why}");
+                let of = ["copies", &group, &node];
+                self.journal.tell(telling::happening("trouble", &of, text));
+            }
+        }
+    }
+
+    fn ask_for_record(&mut self, group: String, number: u64, question: Question) {
+        let Some(kept) = self.copies.kept.get_mut(&group) else {
+            return;
+        };
+        self.copies.next_ticket += 1;
+        let ticket = self.copies.next_ticket;
+        if let Some((abandoned, _)) = kept.asked.replace((ticket, number)) {
+            self.node.forget(abandoned);
+        }
+        let before = kept.charge.duty.record.iter().flat_map(|one| &one.current);
+        let stale = before.filter(|node| !question.current.contains(node));
+        let stale: Vec<&str> = stale.map(String::as_str).collect();
+        let mut reason = format!(
+            "{group} has current copies on {}",
+            question.current.join(", ")
+        );
+        if !stale.is_empty() {
+            reason += &format!(", and no longer on {}", stale.join(", "));
+        }
+        let at_ms = clock().clock.wall_ms;
+        let verb = Verb::RecordCopies {
+            group,
+            question,
+            at_ms,
+        };
+        let request = self.request(verb, "copies".into(), reason, false, None);
+        self.node.ask(clock(), ticket, request);
+    }
+
+    fn send_reports(&mut self) {
+        self.copies.reported_at = now();
+        for node in self.members() {
+            self.send_reports_to(node);
+        }
+    }
+
+    fn send_reports_to(&mut self, node: NodeNumber) {
+        let own = self.copies.reports.get(&self.me);
+        let reports = Asked::Copies {
+            reports: own.cloned().unwrap_or_default(),
+            wants_yours: !self.copies.reports.contains_key(&node),
+        };
+        let question = serde_json::to_vec(&reports).unwrap_or_default();
+        self.send(
+            &[node],
+            &Message::Question {
+                ticket: 0,
+                question,
+            },
+        );
+    }
+
+    /// Another node reports its copies.
+    pub(super) fn copies_reported(&mut self, node: NodeNumber, reports: Reports, wants_ours: bool) {
+        self.copies.reports.insert(node, reports);
+        if wants_ours {
+            self.send_reports_to(node);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! What the nodes know, and the owner does not, against a change to a replicated group.
+
+use super::super::Service;
+use super::super::prospects::{Prospect, ProspectSeen};
+use crate::kinds::standby::Survey;
+use crate::service::admin::Problem;
+use quorum_core::change::{Verb, code};
+use std::collections::BTreeSet;
+
+impl Service {
+    /// Refuses new copies while a member does not know them, or one of their nodes is offline.
+    pub(in crate::service::node) fn may_replicate(
+        &self,
+        prospects: &[Prospect],
+        only: &[String],
+    ) -> Result<(), Problem> {
+        if !prospects.iter().any(Prospect::makes_copies) {
+            return Ok(());
+        }
+        let members = self.members();
+        if let Some(old) = members
+            .iter()
+            .find(|node| !self.copies.reports.contains_key(node))
+        {
+            let name = self.name_of(*old);
+            let what = format!("{name} has not confirmed that its qctl can replicate data");
+            let next =
+                format!("upgrade qctl on {name}; if it has only just started, repeat the command");
+            return Err(Problem::new(code::REFUSED, what, next));
+        }
+        let mut nodes = self.node.views().nodes.values().filter(|node| {
+            let is_meant = only.is_empty() || only.contains(&node.name);
+            is_meant && !node.evicted && node.number != self.me
+        });
+        match nodes.find(|node| !members.contains(&node.number)) {
+            Some(node) => {
+                let name = &node.name;
+                let what = format!("{name} is offline, so nobody can check the place of its copy");
+                let next = format!("start {name}, or name other nodes with --only");
+                Err(Problem::new(code::REFUSED, what, next))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses to start from a copy that its node reports as a mixture.
+    pub(in crate::service::node) fn may_start_from(&self, verb: &Verb) -> Result<(), Problem> {
+        let Verb::StartGroupFrom { group, node, .. } = verb else {
+            return Ok(());
+        };
+        let number = self.node.views().nodes.get(node).map(|node| node.number);
+        let report = number.and_then(|number| self.copies.report(number, group));
+        if !report.is_some_and(|report| report.is_partial) {
+            return Ok(());
+        }
+        let what = format!("the copy of {group} on {node} is empty or only partly filled");
+        let next = "bring back a node with a whole copy: qctl status";
+        Err(Problem::new(code::REFUSED, what, next))
+    }
+}
+
+/// Why new copies cannot be made, by what the nodes have found in their places.
+pub(in crate::service::node) fn of_surveys(
+    told: &[(String, Vec<ProspectSeen>)],
+    all_have_answered: bool,
+) -> Option<Problem> {
+    let all = told.iter().flat_map(|(node, all)| {
+        let surveys = all.iter().filter_map(ProspectSeen::survey);
+        surveys.map(move |(name, survey)| (name, node.as_str(), survey))
+    });
+    let names: BTreeSet<&str> = all.clone().map(|(name, ..)| name).collect();
+    names.into_iter().find_map(|name| {
+        let found = all.clone().filter(|(one, ..)| *one == name);
+        let found: Vec<(&str, &Survey)> = found.map(|(_, node, survey)| (node, survey)).collect();
+        let silent = || {
+            let why = "not every node has checked the place of its copy in time";
+            (!all_have_answered).then(|| (why.to_owned(), "repeat the command"))
+        };
+        let (why, next) = obstacle(&found).or_else(silent)?;
+        let what = format!("{name}: {why}. Nothing was written");
+        Some(Problem::new(code::REFUSED, what, next))
+    })
+}
+
+fn obstacle(found: &[(&str, &Survey)]) -> Option<(String, &'static str)> {
+    let each = |of: &dyn Fn(&Survey) -> Option<String>| {
+        let found = found
+            .iter()
+            .filter_map(|(node, survey)| Some((*node, of(survey)?)));
+        let (nodes, values): (Vec<&str>, Vec<String>) = found.unzip();
+        let lines = nodes
+            .iter()
+            .zip(&values)
+            .map(|(node, value)| format!("{node}: {value}"));
+        let text = lines.collect::<Vec<_>>().join("; ");
+        (BTreeSet::from_iter(values).len(), text)
+    };
+    if let (1.., text) = each(&|survey| survey.refusal.clone()) {
+        return Some((text, "fix that, and repeat the command"));
+    }
+    if let (2.., text) = each(&|survey| survey.bytes.map(|bytes| format!("{bytes} bytes"))) {
+        let why = format!("the volumes have different sizes ({text})");
+        return Some((why, "give them the same size, and repeat the command"));
+    }
+    if let (2.., text) = each(&|survey| survey.holds.clone()) {
+        let why = format!("the nodes have different data ({text})");
+        return Some((
+            why,
+            "empty the directory on all nodes but the one whose data is to stay",
+        ));
+    }
+    None
+}

@@ -1,0 +1,42 @@
+//! What a node reports of its copies to the other nodes.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// By the names of the groups.
+pub(in crate::service::node) type Reports = BTreeMap<String, Report>;
+
+/// One node's copies of one group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::service::node) struct Report {
+    /// The two fields below are known.
+    pub(super) has_looked: bool,
+    /// One of the copies is whole.
+    pub(super) has_data: bool,
+    /// All are.
+    pub(super) is_whole: bool,
+    /// One is empty, or only partly filled.
+    pub(super) is_partial: bool,
+    /// The assignment whose primary all of them follow.
+    pub(super) follows: Option<String>,
+    /// The assignment under which they are primary.
+    pub(super) leads: Option<String>,
+    /// The passwords for standbys, by resource.
+    pub(super) keys: Keys,
+    pub(super) doing: Option<String>,
+    pub(super) percent: Option<u8>,
+    pub(super) left_s: Option<u64>,
+    pub(super) trouble: Option<String>,
+}
+
+/// Passwords, which travel only between the nodes and are never printed.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(in crate::service::node) struct Keys(pub(super) BTreeMap<String, String>);
+
+impl fmt::Debug for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
