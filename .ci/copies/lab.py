@@ -1,0 +1,175 @@
+"""What .ci/standby-lab and .ci/mirror-lab share: a network of their own, waiting, and the rounds of power losses."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+
+WORK = "/run/lab"
+BEGAN = time.monotonic()
+
+
+class Failed(Exception):
+    pass
+
+
+def run(*command, **options):
+    return subprocess.run(command, check=True, text=True, **options)
+
+
+def say(text):
+    print(f"{time.monotonic() - BEGAN:6.1f} s  {text}", flush=True)
+
+
+def install(*packages):
+    query = ["dpkg-query", "-W", "-f=${db:Status-Status}"]
+    missing = [name for name in packages if subprocess.run([*query, name], capture_output=True).stdout != b"installed"]
+    if missing:
+        run("apt-get", "update", "-qq")
+        run("apt-get", "install", "-y", "-qq", "--no-install-recommends", *missing, stdout=subprocess.DEVNULL,
+            env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
+
+
+def is_isolated():
+    return os.environ.get("QCTL_LAB") == str(os.getpid())
+
+
+def isolate():
+    """Continues in namespaces of its own, with one bridge and an empty /run. Both vanish with the lab."""
+    if not is_isolated():
+        os.environ["QCTL_LAB"] = str(os.getpid())
+        os.execvp("unshare", ["unshare", "--mount", "--net", sys.executable, "-B", *sys.argv])
+    run("mount", "-t", "tmpfs", "-o", "mode=755", "lab", "/run")
+    os.makedirs(WORK)
+    signal.signal(signal.SIGTERM, lambda *_: expect(False, "the lab was terminated"))
+    for line in ["link set lo up", "link add lan type bridge", "address add 192.0.2.100/24 dev lan", "link set lan up"]:
+        run("ip", *line.split())
+
+
+def until(what, look, seconds=120, pause=0.1):
+    end = time.monotonic() + seconds
+    while not (found := look()):
+        if time.monotonic() > end:
+            raise Failed(f"not within {seconds} s: {what}")
+        time.sleep(pause)
+    return found
+
+
+def expect(is_true, what):
+    if not is_true:
+        raise Failed(what)
+
+
+class Play:
+    """A replicated group `db` under load. A lab adds `qctl`, `take_power`, `boot` and `check`.
+
+    `acknowledged` is a list of the times at which transactions were acknowledged.
+    """
+
+    pause = 0.2
+
+    def __init__(self, nodes):
+        self.nodes, self.on, self.acknowledged = nodes, set(nodes), []
+        self.waits = {"primary": [], "standby": [], "standby that owns the cluster": []}
+
+    def status(self, node=None):
+        try:
+            status = json.loads(self.qctl(node or min(self.on), "--json", "status", check=False))
+        except ValueError:
+            return {}
+        return status if "groups" in status else {}
+
+    def until_well(self):
+        def well():
+            status = self.status()
+            if status.get("healthy") and status["seen_by"] != status["groups"][0]["node"]:
+                # A node that has just booted shows the record from before, so the primary's node has the last word.
+                status = self.status(status["groups"][0]["node"])
+            is_well = status.get("healthy") and status.get("disks", {}).get("may_fail") != 0
+            return is_well and any(copy["primary"] and copy["node"] == status["seen_by"] for copy in status["copies"]) and status
+
+        self.until_writes()
+        return until("a healthy cluster with all copies current", well, 240, self.pause)
+
+    def until_writes(self):
+        count = len(self.acknowledged)
+        until("acknowledged writes", lambda: len(self.acknowledged) > count + 5, 180)
+
+    def lose(self, *nodes):
+        self.on -= set(nodes)
+        self.take_power(*nodes)
+
+    def bring(self, *nodes):
+        self.boot(*nodes)
+        self.on |= set(nodes)
+
+    def lose_under_load(self, node, role):
+        first = len(self.acknowledged) - 1
+        self.lose(node)
+        self.until_writes()
+        self.until_writes()
+        times = self.acknowledged[first:]
+        self.waits[role].append(max(later - earlier for earlier, later in zip(times, times[1:])))
+        self.check()
+        return f"{node}, the {role}, lost its power: writes waited for {self.waits[role][-1]:.2f} s"
+
+    def roles(self, status):
+        primary = status["groups"][0]["node"]
+        return primary, [node for node in self.nodes if node != primary]
+
+    def primary(self, status):
+        primary, _ = self.roles(status)
+        text = self.lose_under_load(primary, "primary")
+        self.bring(primary)
+        return text
+
+    def standby(self, status):
+        standby = self.roles(status)[1][0]
+        text = self.lose_under_load(standby, "standby that owns the cluster" if standby == status["owner"] else "standby")
+        self.bring(standby)
+        return text
+
+    def everything(self, _):
+        self.lose(*self.nodes)
+        self.bring(*self.nodes)
+        return "all nodes lost their power at once"
+
+    def stale(self, status):
+        """Only a copy that lacks acknowledged writes comes back, and must not be promoted."""
+        primary, others = self.roles(status)
+        self.lose_under_load(others[0], "standby that owns the cluster" if others[0] == status["owner"] else "standby")
+        self.lose(*self.on)
+        self.bring(others[0])
+
+        def waits():
+            groups = self.status().get("groups")
+            return groups and "current cop" in groups[0]["why"] and groups[0]["why"]
+
+        why = until("the group to wait for a current copy", waits, 180, self.pause)
+        expect(primary in why.replace(",", " ").split(), f"db {why}")
+        refusal = self.qctl(others[0], "group", "start", "db", "--from", others[0], check=False)
+        expect("lost for good" in refusal, f"a start from the stale copy is not refused: {refusal}")
+        self.bring(*(set(self.nodes) - self.on))
+        return f"only the stale copy on {others[0]} came back: db {why}"
+
+    def move(self, status):
+        to = self.roles(status)[1][-1]
+        self.qctl(to, "group", "move", "db", to)
+        return f"db moved to {to}"
+
+    def rounds(self, plays, count):
+        if chosen := os.environ.get("PLAYS"):
+            plays = [getattr(self, name) for name in chosen.split()]
+        status = self.until_well()
+        for number in range(count):
+            text = plays[number % len(plays)](status)
+            status = self.until_well()
+            self.check()
+            say(text)
+        for role, waits in self.waits.items():
+            if waits:
+                say(f"loss of the {role}, {len(waits)} times: writes waited for a median of "
+                    f"{sorted(waits)[len(waits) // 2]:.2f} s, and at most {max(waits):.2f} s")
+        say(f"{len(self.acknowledged)} acknowledged transactions, none lost")
