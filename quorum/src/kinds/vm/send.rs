@@ -9,8 +9,11 @@ use super::Machine;
 use super::notes::Sent;
 use super::virsh::Virsh;
 use crate::host::now;
+use crate::keeper::below;
 use crate::kinds::Trouble;
 use crate::kinds::errand::{Errand, Heard};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::getpid;
 use quorum_core::migration::{ASSIGNMENT, TARGET, Verdict};
 use quorum_core::views::memory_text;
 use std::ffi::OsStr;
@@ -93,11 +96,20 @@ impl Machine {
         };
         spawn(Box::new(self.follower(news_in.clone())))?;
         spawn(Box::new(self.command(news_in)))?;
-        let mut aborted = None;
+        let (mut aborted, mut ends_by) = (None, None);
         while !self.has_left(sent) {
+            // libvirt cannot abort a `virsh` that still waits for its connection to a dead target.
+            if ends_by.take_if(|at| now() >= *at).is_some() {
+                for child in below(getpid()) {
+                    let _gone = kill(child, Signal::SIGKILL);
+                }
+            }
             match news.recv_timeout(LOOK) {
                 Ok(News::Progress(text)) => say(&text),
-                Ok(News::Aborted(why)) => aborted = Some(why),
+                Ok(News::Aborted(why)) => {
+                    aborted = Some(why);
+                    ends_by.get_or_insert_with(|| now() + ASK_MAX);
+                }
                 Ok(News::Ended(end)) => {
                     return end.map(drop).map_err(|why| aborted.unwrap_or(why.0));
                 }
