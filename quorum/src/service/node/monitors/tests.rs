@@ -36,7 +36,7 @@ impl Stage {
         let listeners = monitors.iter().map(listen).collect::<Result<_, _>>();
         let (tell, heard) = channel();
         let surroundings = Surroundings {
-            copies: std::path::PathBuf::new(),
+            copies: PathBuf::new(),
             cluster: "alpha".into(),
             node: "a".into(),
             held: folder.join("held"),
