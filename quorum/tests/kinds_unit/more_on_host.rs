@@ -228,6 +228,7 @@ fn a_service_that_its_socket_starts_listens_where_its_group_is() {
     release("asked").unwrap();
 }
 
+/// Its stop only sends a signal, and the daemon takes a moment to end.
 const SCRIPT: &str = "#!/bin/sh\n\
     ### BEGIN INIT INFO\n\
     # Provides: oldd\n\
@@ -238,7 +239,8 @@ const SCRIPT: &str = "#!/bin/sh\n\
     # Short-Description: an old daemon\n\
     ### END INIT INFO\n\
     case $1 in\n\
-    start) start-stop-daemon --start --background --make-pidfile --pidfile /run/oldd.pid --exec /bin/sleep -- 1000;;\n\
+    start) start-stop-daemon --start --background --make-pidfile --pidfile /run/oldd.pid --exec /usr/bin/perl -- -e \
+    '$SIG{TERM} = sub { select undef, undef, undef, 0.3; exit }; sleep 1000';;\n\
     stop) start-stop-daemon --stop --pidfile /run/oldd.pid;;\n\
     esac\n";
 

@@ -19,9 +19,10 @@ use std::time::Duration;
 const SILENCE_MAX: Duration = Duration::from_millis(250);
 /// A process that is forked while others are looked at can be missed once, not twice.
 const SILENT_LOOKS: u32 = 2;
-/// So long processes that were killed may take to end.
+/// So long processes that were killed or signalled may take to end.
 const END_MAX: Duration = Duration::from_secs(5);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const LOOK_AGAIN_AFTER_STOP: Duration = Duration::from_millis(10);
 
 pub(super) struct Part {
     pub(super) name: String,
@@ -154,7 +155,12 @@ impl Part {
     }
 
     /// Units may leave processes behind when they are told to stop the main one alone.
+    /// An init script's stop often only sends a signal, so they get a moment to act on it.
     pub(super) fn has_ended(&self) -> Outcome {
+        let until = now() + END_MAX;
+        while self.has_processes() && now() < until {
+            sleep(LOOK_AGAIN_AFTER_STOP);
+        }
         match self.tree().filter(|_| self.has_processes()) {
             None => Ok(()),
             Some(tree) => Err(Trouble(format!(
