@@ -249,7 +249,7 @@ fn look_at_unit(
     wish: &Wish,
     context: &Context,
 ) -> Result<(Plan, Lun), Failure> {
-    let unit::Unit { lun, registered } = unit::open(path, context)?;
+    let unit::OpenLun { lun, registered } = unit::open(path, context)?;
     let reader = lun.reader();
     let there = reader.region_bytes();
     let bytes = size(path, true, there, wish)?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 const BOUND: Duration = Duration::from_secs(5);
 
 /// A unit, and who is registered on it.
-pub(super) struct Unit {
+pub(super) struct OpenLun {
     pub(super) lun: Lun,
     /// In words, each.
     pub(super) registered: Vec<String>,
@@ -26,7 +26,7 @@ pub(super) fn is_one(path: &Path) -> bool {
 }
 
 /// Opens it.
-pub(super) fn open(path: &Path, context: &Context) -> Result<Unit, Failure> {
+pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
     let name = path.to_str().unwrap_or_default();
     let options = Options {
         bound: BOUND,
@@ -67,5 +67,5 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<Unit, Failure> {
         ));
     };
     let lun = Lun::open(device, BOUND).map_err(|error| unreachable(error.to_string()))?;
-    Ok(Unit { lun, registered })
+    Ok(OpenLun { lun, registered })
 }

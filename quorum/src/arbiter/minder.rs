@@ -28,7 +28,7 @@ const ORDERS_MAX: usize = 8;
 /// How long whoever has ended everything waits for the 'V'.
 const DISARM_MAX: Duration = Duration::from_secs(2);
 
-enum Order {
+enum WatchdogOrder {
     Arm(SyncSender<Result<(), WatchdogError>>),
     Pet { proved_until: Instant },
     Disarm(SyncSender<()>),
@@ -37,7 +37,7 @@ enum Order {
 /// A handle on the thread.
 #[derive(Clone, Debug)]
 pub(super) struct Minder {
-    orders: SyncSender<Order>,
+    orders: SyncSender<WatchdogOrder>,
     options: WatchdogOptions,
     notices: Notices,
 }
@@ -82,13 +82,13 @@ impl Minder {
     /// When it is not armed, or not in time.
     pub(super) fn arm(&self, bound: Duration) -> Result<(), NotArmed> {
         let (armed, is_armed) = sync_channel(1);
-        self.order(Order::Arm(armed));
+        self.order(WatchdogOrder::Arm(armed));
         let why = match is_armed.recv_timeout(bound) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
             Err(_) => {
                 // Behind the arming, if that should come to an end.
-                self.order(Order::Disarm(sync_channel(1).0));
+                self.order(WatchdogOrder::Disarm(sync_channel(1).0));
                 format!("it was not armed within {bound:?}")
             }
         };
@@ -98,13 +98,13 @@ impl Minder {
 
     /// A round was clean. Never waits.
     pub(super) fn pet(&self, proved_until: Instant) {
-        self.order(Order::Pet { proved_until });
+        self.order(WatchdogOrder::Pet { proved_until });
     }
 
     /// Everything that it guards has ended. Told; waits a little for the device.
     pub(super) fn disarm(&self) {
         let (done, is_done) = sync_channel(1);
-        self.order(Order::Disarm(done));
+        self.order(WatchdogOrder::Disarm(done));
         if is_done.recv_timeout(DISARM_MAX).is_err() {
             self.failed(
                 "its driver does not answer: it may stay armed and reset this machine".to_owned(),
@@ -112,7 +112,7 @@ impl Minder {
         }
     }
 
-    fn order(&self, order: Order) {
+    fn order(&self, order: WatchdogOrder) {
         match self.orders.try_send(order) {
             // A device that does not answer is not petted: that is what it is for. The thread of a handle lives.
             Ok(()) | Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {}
@@ -145,12 +145,12 @@ struct Work {
 }
 
 impl Work {
-    fn run(mut self, orders: &Receiver<Order>) {
+    fn run(mut self, orders: &Receiver<WatchdogOrder>) {
         while let Ok(order) = orders.recv() {
             match order {
-                Order::Arm(answer) => self.arm(&answer),
-                Order::Pet { proved_until } => self.pet(proved_until),
-                Order::Disarm(done) => {
+                WatchdogOrder::Arm(answer) => self.arm(&answer),
+                WatchdogOrder::Pet { proved_until } => self.pet(proved_until),
+                WatchdogOrder::Disarm(done) => {
                     self.disarm();
                     let _nobody_waits = done.try_send(());
                 }
@@ -205,7 +205,7 @@ impl Work {
 
 #[cfg(test)]
 mod tests {
-    use super::{Minder, NotArmed, Order};
+    use super::{Minder, NotArmed, WatchdogOrder};
     use crate::arbiter::notice::{Happening, Notices};
     use crate::host::WatchdogOptions;
     use crate::host::now;
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn a_device_that_does_not_answer_holds_up_nobody() {
         // A thread that never takes an order, as one that waits in open(2).
-        let (orders, _never_taken) = sync_channel::<Order>(super::ORDERS_MAX);
+        let (orders, _never_taken) = sync_channel::<WatchdogOrder>(super::ORDERS_MAX);
         let notices = Notices::new();
         let minder = Minder {
             orders,

@@ -30,7 +30,7 @@ const GRACE: Duration = Duration::from_millis(50);
 const QUEUED_MAX: usize = 16;
 
 /// A verb on its way to the device.
-struct Order {
+struct QueuedVerb {
     id: CommandId,
     verb: Verb,
     bound: Duration,
@@ -65,8 +65,8 @@ enum State {
 /// The driver's end of a path.
 pub(super) struct Path {
     id: PathId,
-    orders: SyncSender<Order>,
-    waiting: VecDeque<Order>,
+    orders: SyncSender<QueuedVerb>,
+    waiting: VecDeque<QueuedVerb>,
     state: State,
 }
 
@@ -109,7 +109,7 @@ impl Path {
             self.waiting.len() < QUEUED_MAX,
             "a machine waits for its answers"
         );
-        self.waiting.push_back(Order { id, verb, bound });
+        self.waiting.push_back(QueuedVerb { id, verb, bound });
         self.hand_over();
         None
     }
@@ -225,7 +225,7 @@ fn work(
     path: PathId,
     mut reservations: Box<dyn Reservations>,
     locks: &Arc<Vec<NexusLock>>,
-    orders: &Receiver<Order>,
+    orders: &Receiver<QueuedVerb>,
     done: &Sender<Done>,
     alarm: &Alarm,
 ) {

@@ -24,7 +24,7 @@ use super::family::{Family, Freezing};
 use super::leash::{
     be_born_in, begin_in, default_sigchld, die_with_parent, inherited, unblock_signals,
 };
-use super::message::{Order, Report, UNPROVED};
+use super::message::{KeeperOrder, Report, UNPROVED};
 use super::terminal::Terminal;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
@@ -385,7 +385,7 @@ impl Keeper {
     fn obey_received(&mut self) {
         while let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = self.received.drain(..=end).collect();
-            match std::str::from_utf8(&line).ok().and_then(Order::parse) {
+            match std::str::from_utf8(&line).ok().and_then(KeeperOrder::parse) {
                 Some(order) => self.obey(order),
                 // Not our program, or a broken one: nobody says how long the command may run.
                 None => self.kill(),
@@ -396,14 +396,14 @@ impl Keeper {
         }
     }
 
-    fn obey(&mut self, order: Order) {
+    fn obey(&mut self, order: KeeperOrder) {
         match order {
-            Order::Until(at) => self.until = self.until.max(at),
-            Order::Fence => self.fence(false),
-            Order::Thaw(until) => self.thaw(until),
-            Order::Stop(_) if !matches!(self.frost, Frost::Not) => self.kill(),
-            Order::Stop(grace) => self.terminate(grace, false),
-            Order::Kill => self.kill(),
+            KeeperOrder::Until(at) => self.until = self.until.max(at),
+            KeeperOrder::Fence => self.fence(false),
+            KeeperOrder::Thaw(until) => self.thaw(until),
+            KeeperOrder::Stop(_) if !matches!(self.frost, Frost::Not) => self.kill(),
+            KeeperOrder::Stop(grace) => self.terminate(grace, false),
+            KeeperOrder::Kill => self.kill(),
         }
     }
 

@@ -6,7 +6,7 @@ use super::cgroup::Cgroup;
 use super::family::{Family, Freezing};
 use super::keep::AtTheEnd;
 use super::leash::hand_down;
-use super::message::{Order, Report, nanoseconds};
+use super::message::{KeeperOrder, Report, nanoseconds};
 use super::own::{Own, end_orphans, until_ended};
 use crate::arbiter::Ownership;
 use nix::unistd::Pid;
@@ -198,7 +198,7 @@ impl Kept {
 
     /// It may run until then. A frozen command stays frozen.
     pub fn prolong(&self, until: Instant) {
-        self.send(Order::Until(until.elapsed_since_zero()));
+        self.send(KeeperOrder::Until(until.elapsed_since_zero()));
     }
 
     /// It may run while this ownership is proved, and is fenced with it.
@@ -209,22 +209,22 @@ impl Kept {
 
     /// TERM, and KILL after the grace. A frozen command is killed at once.
     pub fn stop(&self, grace: Duration) {
-        self.send(Order::Stop(grace));
+        self.send(KeeperOrder::Stop(grace));
     }
 
     /// Its time is over now: it is stopped or frozen, as [`AtTheEnd`] says.
     pub fn fence(&self) {
-        self.send(Order::Fence);
+        self.send(KeeperOrder::Fence);
     }
 
     /// A frozen command goes on, until then.
     pub fn thaw(&self, until: Instant) {
-        self.send(Order::Thaw(until.elapsed_since_zero()));
+        self.send(KeeperOrder::Thaw(until.elapsed_since_zero()));
     }
 
     /// KILL.
     pub fn kill(&self) {
-        self.send(Order::Kill);
+        self.send(KeeperOrder::Kill);
     }
 
     /// KILL to the keeper itself, which may be stopped: the kernel kills the command with it, and what is
@@ -251,7 +251,7 @@ impl Kept {
         act(&Family::new(keeper.surely(), self.cgroup.clone()))
     }
 
-    fn send(&self, order: Order) {
+    fn send(&self, order: KeeperOrder) {
         send(&self.channel, order);
     }
 }
@@ -259,19 +259,22 @@ impl Kept {
 /// Hands every proof on as it comes, and the loss.
 fn relay(channel: &UnixStream, ownership: &Ownership) {
     let mut proved_until = ownership.proved_until();
-    send(channel, Order::Until(proved_until.elapsed_since_zero()));
+    send(
+        channel,
+        KeeperOrder::Until(proved_until.elapsed_since_zero()),
+    );
     loop {
         match ownership.wait_for_proof_beyond(proved_until) {
             Ok(further) => {
                 proved_until = further;
-                send(channel, Order::Until(further.elapsed_since_zero()));
+                send(channel, KeeperOrder::Until(further.elapsed_since_zero()));
             }
-            Err(_fenced) => return send(channel, Order::Fence),
+            Err(_fenced) => return send(channel, KeeperOrder::Fence),
         }
     }
 }
 
-fn send(mut channel: &UnixStream, order: Order) {
+fn send(mut channel: &UnixStream, order: KeeperOrder) {
     // A keeper that does not hear acts at the point up to which it may let the command run.
     let _unheard = channel.write(order.line().as_bytes());
 }

@@ -7,7 +7,7 @@ pub const UNPROVED: i32 = libc::ECANCELED;
 
 /// To the keeper. The end of the stream means that whoever started it is dead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Order {
+pub(super) enum KeeperOrder {
     /// The command may run until this point on CLOCK_BOOTTIME.
     Until(Duration),
     /// It may not run any more: what is to be done at the end of its time is done now.
@@ -55,7 +55,7 @@ pub enum Report {
     },
 }
 
-impl Order {
+impl KeeperOrder {
     pub(super) fn line(self) -> String {
         match self {
             Self::Until(at) => format!("until {}\n", nanoseconds(at)),
@@ -127,20 +127,20 @@ pub(super) fn nanoseconds(span: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Order, Report};
+    use super::{KeeperOrder, Report};
     use std::time::Duration;
 
     #[test]
     fn every_message_reads_as_it_was_written() {
         let span = Duration::from_nanos(1_234_567_890);
         for order in [
-            Order::Until(span),
-            Order::Fence,
-            Order::Thaw(span),
-            Order::Stop(span),
-            Order::Kill,
+            KeeperOrder::Until(span),
+            KeeperOrder::Fence,
+            KeeperOrder::Thaw(span),
+            KeeperOrder::Stop(span),
+            KeeperOrder::Kill,
         ] {
-            assert_eq!(Order::parse(&order.line()), Some(order));
+            assert_eq!(KeeperOrder::parse(&order.line()), Some(order));
         }
         for report in [
             Report::Started { pid: 7 },
@@ -154,7 +154,7 @@ mod tests {
             assert_eq!(Report::parse(&report.line()), Some(report));
         }
         for wrong in ["", "until", "until x", "stop -1", "ended 256", "halt"] {
-            assert_eq!(Order::parse(wrong), None);
+            assert_eq!(KeeperOrder::parse(wrong), None);
             assert_eq!(Report::parse(wrong), None);
         }
     }

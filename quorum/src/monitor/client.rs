@@ -3,7 +3,7 @@
 use super::ROLE;
 use super::program::Program;
 use super::protocol::{
-    LINE_MAX, Message, Order, Refusal, Request, Start, Status, VERSION, nanoseconds,
+    LINE_MAX, Message, MonitorOrder, Refusal, Request, Start, Status, VERSION, nanoseconds,
 };
 use crate::keeper::deadline::Deadline;
 use crate::keeper::{Own, begin_session};
@@ -177,7 +177,7 @@ impl Client {
     /// Asks for a sign of life, and waits for none. So many times it was asked in vain before.
     pub fn knock(&self) -> u32 {
         let id = Some(self.next_id.fetch_add(1, Ordering::Relaxed));
-        let order = Order::Knock;
+        let order = MonitorOrder::Knock;
         // Whoever is gone says so itself.
         let _gone = self.send(&Request { id, order });
         self.unanswered.fetch_add(1, Ordering::Relaxed)
@@ -208,9 +208,9 @@ impl Client {
     pub fn start(&self, start: &Start) -> Result<(), ClientError> {
         start.check()?;
         let order = if start.is_more() {
-            Order::StartResource(start.clone())
+            MonitorOrder::StartResource(start.clone())
         } else {
-            Order::Start(start.clone())
+            MonitorOrder::Start(start.clone())
         };
         self.ask(order).map(drop)
     }
@@ -236,7 +236,7 @@ impl Client {
 
     fn send_prolongation(&self, group: Option<String>, until: Instant) -> Result<(), ClientError> {
         let until_ns = nanoseconds(until);
-        let order = Order::Prolong { group, until_ns };
+        let order = MonitorOrder::Prolong { group, until_ns };
         self.send(&Request { id: None, order })
     }
 
@@ -246,7 +246,7 @@ impl Client {
     /// [`Refusal::NotThere`].
     pub fn freeze(&self, group: &str) -> Result<(), ClientError> {
         let group = group.to_owned();
-        self.ask(Order::Freeze { group }).map(drop)
+        self.ask(MonitorOrder::Freeze { group }).map(drop)
     }
 
     /// A frozen group goes on, until then.
@@ -255,7 +255,7 @@ impl Client {
     /// [`Refusal::NotThere`], also when it is being killed; [`Refusal::Late`].
     pub fn thaw(&self, group: &str, until: Instant) -> Result<(), ClientError> {
         let (group, until_ns) = (group.to_owned(), nanoseconds(until));
-        self.ask(Order::Thaw { group, until_ns }).map(drop)
+        self.ask(MonitorOrder::Thaw { group, until_ns }).map(drop)
     }
 
     /// TERM, and after the grace, or at the group's deadline, it is frozen and killed. A frozen group is killed at once.
@@ -265,7 +265,7 @@ impl Client {
     pub fn stop(&self, group: &str, grace: Duration) -> Result<(), ClientError> {
         let grace_ns = nanoseconds(Instant::since_zero(grace));
         let group = group.to_owned();
-        self.ask(Order::Stop { group, grace_ns }).map(drop)
+        self.ask(MonitorOrder::Stop { group, grace_ns }).map(drop)
     }
 
     /// The group is frozen and killed.
@@ -274,7 +274,7 @@ impl Client {
     /// [`Refusal::NotThere`].
     pub fn kill(&self, group: &str) -> Result<(), ClientError> {
         let group = group.to_owned();
-        self.ask(Order::Kill { group }).map(drop)
+        self.ask(MonitorOrder::Kill { group }).map(drop)
     }
 
     /// All groups, those that have ended included, and what an earlier monitor has left.
@@ -282,7 +282,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub fn list(&self) -> Result<Vec<Status>, ClientError> {
-        let Message::Groups { groups, .. } = self.ask(Order::List)? else {
+        let Message::Groups { groups, .. } = self.ask(MonitorOrder::List)? else {
             return Err(ClientError::Silent);
         };
         Ok(groups)
@@ -293,7 +293,7 @@ impl Client {
     /// # Errors
     /// [`Refusal::IsThere`] while any group is there.
     pub fn end(&self) -> Result<(), ClientError> {
-        self.ask(Order::End).map(drop)
+        self.ask(MonitorOrder::End).map(drop)
     }
 
     /// Everything that the monitor keeps stops, what runs programs first, and then the monitor ends: [`News::Gone`]. What has not ended
@@ -303,10 +303,10 @@ impl Client {
     /// [`Refusal::Malformed`] when it is an older one, which knows no such order.
     pub fn end_all(&self, grace: Duration) -> Result<(), ClientError> {
         let grace_ns = nanoseconds(Instant::since_zero(grace));
-        self.ask(Order::EndAll { grace_ns }).map(drop)
+        self.ask(MonitorOrder::EndAll { grace_ns }).map(drop)
     }
 
-    fn ask(&self, order: Order) -> Result<Message, ClientError> {
+    fn ask(&self, order: MonitorOrder) -> Result<Message, ClientError> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (answer_in, answer) = sync_channel(1);
         lock(&self.waiting).insert(id, answer_in);

@@ -3,10 +3,10 @@
 use super::attendant::{Attendant, Tell};
 use super::care::{Care, Wish};
 use super::ear::{Ear, Said};
-use super::group::{Act, Group};
 use super::output::Capture;
 use super::places::{Note, Places};
 use super::protocol::{Refusal, Start, State, Status, instant, nanoseconds};
+use super::supervised::{Act, Supervised};
 use crate::keeper::{AtTheEnd, Fate, Freezing, Job, Kept};
 use crate::kinds::worker::EAR;
 use crate::kinds::{COMMAND, Outcome, Place, Turn, turn};
@@ -20,7 +20,7 @@ use std::time::Duration;
 const TOLD_AGAIN: Duration = Duration::from_millis(250);
 
 pub(super) struct Entry {
-    pub(super) group: Group,
+    pub(super) group: Supervised,
     /// Which one this is of all that the monitor has had.
     pub(super) number: u64,
     /// None for what an earlier monitor has left.
@@ -95,10 +95,10 @@ impl Entry {
     ) -> Result<Self, Refusal> {
         let ear = places.ear(number).map_err(|error| refused(&error))?;
         let mut entry = Self::new(number, note.assignment, at, note.place, Some(ear), cared)?;
-        let Group {
+        let Supervised {
             assignment, care, ..
         } = entry.group;
-        entry.group = Group::left(assignment, at, care);
+        entry.group = Supervised::left(assignment, at, care);
         Ok(entry)
     }
 
@@ -116,7 +116,7 @@ impl Entry {
         let attendant = attendant.transpose().map_err(|error| refused(&error))?;
         let care = attendant.as_ref().map(|_| Care::new());
         Ok(Self {
-            group: Group::new(assignment, until, care),
+            group: Supervised::new(assignment, until, care),
             number,
             kept: None,
             capture: None,

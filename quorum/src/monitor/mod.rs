@@ -6,6 +6,9 @@
 //!                              └ its own session and control group
 //! ```
 //!
+//! Each is the processes of one *resource*, a `Supervised`. The released protocol and [`Client`] call it `group`; the cluster's
+//! group that it belongs to appears only in its place.
+//!
 //! The service starts a monitor with [`Client::launch`] and speaks to it through a [`Client`]. It prolongs the deadlines
 //! while it has the right to run the groups. When no prolongation comes, each group is frozen at its deadline: by its
 //! keeper, and by the monitor as well, so that one of the two may hang or die. Then somebody with the right thaws it, or
@@ -31,13 +34,13 @@ mod connection;
 mod ear;
 mod entry;
 mod farewell;
-mod group;
 pub(crate) mod output;
 mod places;
 mod program;
 mod protocol;
 mod serve;
 mod siblings;
+mod supervised;
 
 pub use client::{Client, ClientError, News};
 pub use farewell::end_everything;

@@ -25,13 +25,13 @@ const NAME_MAX: usize = 200;
 pub(super) struct Request {
     /// None where no answer is wanted.
     pub(super) id: Option<u64>,
-    pub(super) order: Order,
+    pub(super) order: MonitorOrder,
 }
 
 /// What a monitor is to do.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
 #[serde(tag = "do", rename_all = "kebab-case")]
-pub(super) enum Order {
+pub(super) enum MonitorOrder {
     Start(Start),
     /// The same for what is more than its processes: a monitor that knows only those refuses it.
     StartResource(Start),
@@ -313,7 +313,7 @@ pub(super) fn instant(nanoseconds: u64) -> Instant {
 
 #[cfg(test)]
 mod tests {
-    use super::{Message, Order, Refusal, Request, Start, State, Status, instant};
+    use super::{Message, MonitorOrder, Refusal, Request, Start, State, Status, instant};
     use serde_json::{from_str, to_string};
 
     fn start() -> Start {
@@ -324,7 +324,7 @@ mod tests {
     fn a_request_and_a_message_read_as_they_were_written() {
         let request = Request {
             id: Some(1),
-            order: Order::Start(start()),
+            order: MonitorOrder::Start(start()),
         };
         let line = to_string(&request).unwrap();
         assert_eq!(from_str::<Request>(&line).unwrap(), request);

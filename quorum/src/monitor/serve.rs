@@ -5,7 +5,7 @@ use super::care::Wish;
 use super::connection::Connection;
 use super::entry::{Entry, refused};
 use super::places::Places;
-use super::protocol::{Message, Order, Refusal, Request, Start, Status, VERSION, instant};
+use super::protocol::{Message, MonitorOrder, Refusal, Request, Start, Status, VERSION, instant};
 use crate::host::now;
 use crate::host::panics::end_with_any_thread;
 use crate::host::realtime::make_thread_preferred;
@@ -298,7 +298,7 @@ impl Monitor {
                 return Ok(numbered.id.map(|id| Message::Refused { id, why }));
             }
         };
-        if request.order == Order::List {
+        if request.order == MonitorOrder::List {
             let groups = self.list();
             return Ok(request.id.map(|id| Message::Groups { id, groups }));
         }
@@ -309,11 +309,13 @@ impl Monitor {
         }))
     }
 
-    fn obey(&mut self, order: Order) -> Result<(), Refusal> {
+    fn obey(&mut self, order: MonitorOrder) -> Result<(), Refusal> {
         let at = now();
         match order {
-            Order::Start(start) | Order::StartResource(start) => self.start(at, start),
-            Order::Prolong { group, until_ns } => {
+            MonitorOrder::Start(start) | MonitorOrder::StartResource(start) => {
+                self.start(at, start)
+            }
+            MonitorOrder::Prolong { group, until_ns } => {
                 let until = instant(until_ns);
                 let is_meant = |name: &String| group.as_ref().is_none_or(|group| group == name);
                 let meant = self.groups.iter_mut().filter(|(name, _)| is_meant(name));
@@ -322,19 +324,19 @@ impl Monitor {
                 }
                 Ok(())
             }
-            Order::Freeze { group } => self.change(&group, |entry, _| entry.freeze(at)),
-            Order::Thaw { group, until_ns } => {
+            MonitorOrder::Freeze { group } => self.change(&group, |entry, _| entry.freeze(at)),
+            MonitorOrder::Thaw { group, until_ns } => {
                 let until = instant(until_ns);
                 self.change(&group, |entry, _| entry.thaw(at, until))?;
                 self.go_on(&group);
                 Ok(())
             }
-            Order::Stop { group, grace_ns } => {
+            MonitorOrder::Stop { group, grace_ns } => {
                 let grace = Duration::from_nanos(grace_ns);
                 self.change(&group, |entry, _| entry.stop(at, grace))
             }
-            Order::Kill { group } => self.change(&group, |entry, _| entry.kill(at)),
-            Order::End => {
+            MonitorOrder::Kill { group } => self.change(&group, |entry, _| entry.kill(at)),
+            MonitorOrder::End => {
                 let mut there = self
                     .groups
                     .values()
@@ -346,12 +348,12 @@ impl Monitor {
                 self.is_over = true;
                 Ok(())
             }
-            Order::EndAll { grace_ns } => {
+            MonitorOrder::EndAll { grace_ns } => {
                 self.end_all(at, Duration::from_nanos(grace_ns));
                 Ok(())
             }
             // The one is answered with more than that it is done, the other wants nothing else.
-            Order::List | Order::Knock => Ok(()),
+            MonitorOrder::List | MonitorOrder::Knock => Ok(()),
         }
     }
 

@@ -75,12 +75,12 @@ pub struct Happening {
 /// A node's journal. Clones are the same one; it ends, with everything written, when the last of them is dropped.
 #[derive(Clone, Debug)]
 pub struct Journal {
-    desk: Arc<Desk>,
+    shared: Arc<Shared>,
     _clerk: Arc<Clerk>,
 }
 
 #[derive(Debug)]
-struct Desk {
+struct Shared {
     folder: PathBuf,
     state: Mutex<State>,
     news: Condvar,
@@ -118,7 +118,7 @@ impl Journal {
             Ok(last) => (last, None),
             Err(error) => (0, Some(error.to_string())),
         };
-        let desk = Arc::new(Desk {
+        let shared = Arc::new(Shared {
             folder: folder.to_owned(),
             state: Mutex::new(State {
                 last,
@@ -128,23 +128,23 @@ impl Journal {
             }),
             news: Condvar::new(),
         });
-        let of_thread = desk.clone();
+        let of_thread = shared.clone();
         let thread = std::thread::Builder::new()
             .name("qctl-events".to_owned())
             .spawn(move || of_thread.write(last))?;
         let clerk = Clerk {
-            desk: desk.clone(),
+            shared: shared.clone(),
             thread: Some(thread),
         };
         Ok(Self {
-            desk,
+            shared,
             _clerk: Arc::new(clerk),
         })
     }
 
     /// Tells what has happened, and gives its number. It waits for nothing.
     pub fn tell(&self, happening: Happening) -> u64 {
-        let mut state = self.desk.state();
+        let mut state = self.shared.state();
         state.last += 1;
         let number = state.last;
         let event = Event {
@@ -158,7 +158,7 @@ impl Journal {
         state.recent.push_back(Arc::new(event));
         state.forget();
         drop(state);
-        self.desk.news.notify_all();
+        self.shared.news.notify_all();
         number
     }
 
@@ -166,9 +166,9 @@ impl Journal {
     /// journal's, and all there is comes, too.
     #[must_use]
     pub fn reader(&self, after: u64) -> Reader {
-        let after = Some(after).filter(|after| *after <= self.desk.state().last);
+        let after = Some(after).filter(|after| *after <= self.shared.state().last);
         Reader {
-            desk: self.desk.clone(),
+            shared: self.shared.clone(),
             after: after.unwrap_or(0),
             old: VecDeque::new(),
         }
@@ -177,34 +177,34 @@ impl Journal {
     /// Reads what is told from now on.
     #[must_use]
     pub fn news(&self) -> Reader {
-        let after = self.desk.state().last;
+        let after = self.shared.state().last;
         self.reader(after)
     }
 
     /// The number of the last event; 0 before the first one.
     #[must_use]
     pub fn last(&self) -> u64 {
-        self.desk.state().last
+        self.shared.state().last
     }
 
     /// Why the last events are in memory only, while that is so.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
-        self.desk.state().trouble.clone()
+        self.shared.state().trouble.clone()
     }
 }
 
 /// Ends the thread with the last handle.
 #[derive(Debug)]
 struct Clerk {
-    desk: Arc<Desk>,
+    shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Drop for Clerk {
     fn drop(&mut self) {
-        self.desk.state().has_ended = true;
-        self.desk.news.notify_all();
+        self.shared.state().has_ended = true;
+        self.shared.news.notify_all();
         if let Some(thread) = self.thread.take() {
             // Its panic was printed, and has nobody else to tell.
             drop(thread.join());
@@ -215,7 +215,7 @@ impl Drop for Clerk {
 /// Reads events in order.
 #[derive(Debug)]
 pub struct Reader {
-    desk: Arc<Desk>,
+    shared: Arc<Shared>,
     after: u64,
     /// Events from the files, which memory does not have any more.
     old: VecDeque<Event>,
@@ -230,7 +230,7 @@ impl Reader {
                 self.after = event.number;
                 return Some(event);
             }
-            let mut state = self.desk.state();
+            let mut state = self.shared.state();
             if state.last > self.after {
                 let first = state
                     .recent
@@ -250,7 +250,7 @@ impl Reader {
             if left.is_zero() || state.has_ended {
                 return None;
             }
-            let waited = self.desk.news.wait_timeout(state, left);
+            let waited = self.shared.news.wait_timeout(state, left);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
             drop(state);
         }
@@ -258,7 +258,7 @@ impl Reader {
 
     /// Fetches what the files have, up to the first event that is in memory.
     fn read_files(&mut self, first: u64) {
-        for path in [last(&self.desk.folder), self.desk.folder.join(FILE)] {
+        for path in [last(&self.shared.folder), self.shared.folder.join(FILE)] {
             // What cannot be read is not there: the numbers show the gap.
             let events = read(&path).unwrap_or_default();
             let wanted = |event: &Event| (self.after + 1..first).contains(&event.number);
@@ -270,7 +270,7 @@ impl Reader {
     }
 }
 
-impl Desk {
+impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -21,7 +21,7 @@
 //! [`Output::ProvedUntil`] has come, without asking the machine; and to let nothing write before `Held`.
 
 mod config;
-mod desk;
+mod dispatch;
 mod event;
 mod guards;
 mod io;
@@ -233,5 +233,5 @@ impl Arbitration {
     }
 
     /// What the clock of a normalised machine shows.
-    pub const NORMAL_NOW: Instant = desk::NORMAL_NOW;
+    pub const NORMAL_NOW: Instant = dispatch::NORMAL_NOW;
 }

@@ -11,7 +11,7 @@
 //! Invariants: the proof is the *send* time of the last completed clean round and only moves on; rounds
 //! start on a fixed grid, so that one late round does not delay the next.
 
-use super::desk::{Desk, NORMAL_NOW, normal};
+use super::dispatch::{Dispatch, NORMAL_NOW, normal};
 use super::guards::Guard;
 use super::{Event, Output};
 use crate::Instant;
@@ -80,82 +80,85 @@ struct Settling {
 impl Tenure {
     /// A tenure that begins with this clean round.
     pub(super) fn begin(
-        desk: &mut Desk,
+        dispatch: &mut Dispatch,
         key: Option<Key>,
         sent_at: Instant,
         replied_at: Instant,
         before: Before,
     ) -> Self {
-        let times = desk.config.times;
-        let proved_at = proof(desk, sent_at, replied_at);
-        let settles = before != Before::HasEnded && desk.stands(Guard::SettleBeforeOwner);
+        let times = dispatch.config.times;
+        let proved_at = proof(dispatch, sent_at, replied_at);
+        let settles = before != Before::HasEnded && dispatch.stands(Guard::SettleBeforeOwner);
         let settle = if settles {
             times.settle
         } else {
             Duration::ZERO
         };
-        let held = before != Before::MayStillWrite || !desk.stands(Guard::SettleIsTheLastBarrier);
-        desk.push(Output::ProvedUntil(proved_at + times.self_stop));
+        let held =
+            before != Before::MayStillWrite || !dispatch.stands(Guard::SettleIsTheLastBarrier);
+        dispatch.push(Output::ProvedUntil(proved_at + times.self_stop));
         if held {
-            desk.tell(Event::Held { key, proved_at });
+            dispatch.tell(Event::Held { key, proved_at });
         }
         Self {
             proved_at,
             next_round_at: proved_at + times.defend_interval,
             settling: Some(Settling {
-                until: desk.now + settle,
+                until: dispatch.now + settle,
                 held,
                 over: false,
             }),
-            succession: Succession::proved_now(desk.now),
+            succession: Succession::proved_now(dispatch.now),
         }
     }
 
     /// Under SCSI-2 another may have held the disk since the last clean round, until the settle time is over.
-    pub(super) fn others_may_have_held(&mut self, desk: &Desk) {
+    pub(super) fn others_may_have_held(&mut self, dispatch: &Dispatch) {
         if self.settling.is_some() {
-            self.succession = Succession::proved_now(desk.now);
+            self.succession = Succession::proved_now(dispatch.now);
         }
     }
 
     /// One more clean round.
-    pub(super) fn prove(&mut self, desk: &mut Desk, sent_at: Instant, replied_at: Instant) {
-        let proved_at = proof(desk, sent_at, replied_at);
+    pub(super) fn prove(&mut self, dispatch: &mut Dispatch, sent_at: Instant, replied_at: Instant) {
+        let proved_at = proof(dispatch, sent_at, replied_at);
         if proved_at > self.proved_at {
             self.proved_at = proved_at;
-            desk.push(Output::ProvedUntil(proved_at + desk.config.times.self_stop));
+            dispatch.push(Output::ProvedUntil(
+                proved_at + dispatch.config.times.self_stop,
+            ));
         }
-        desk.tell(Event::Defended { proved_at });
+        dispatch.tell(Event::Defended { proved_at });
     }
 
-    pub(super) fn age(&self, desk: &Desk) -> Duration {
-        desk.now.saturating_since(self.proved_at)
+    pub(super) fn age(&self, dispatch: &Dispatch) -> Duration {
+        dispatch.now.saturating_since(self.proved_at)
     }
 
     /// Has the self-stop age been reached?
-    pub(super) fn is_over(&self, desk: &Desk) -> bool {
-        desk.stands(Guard::SelfStop) && desk.now >= self.stops_at(desk)
+    pub(super) fn is_over(&self, dispatch: &Dispatch) -> bool {
+        dispatch.stands(Guard::SelfStop) && dispatch.now >= self.stops_at(dispatch)
     }
 
-    fn stops_at(&self, desk: &Desk) -> Instant {
-        self.proved_at + desk.config.times.self_stop
+    fn stops_at(&self, dispatch: &Dispatch) -> Instant {
+        self.proved_at + dispatch.config.times.self_stop
     }
 
     /// Tells `Owner` when the settle time is over.
-    pub(super) fn settle(&mut self, desk: &mut Desk, key: Option<Key>) {
+    pub(super) fn settle(&mut self, dispatch: &mut Dispatch, key: Option<Key>) {
         let Some(settling) = &self.settling else {
             return;
         };
-        if desk.now < settling.until {
+        if dispatch.now < settling.until {
             return;
         }
         if !settling.held {
-            desk.tell(Event::Held {
+            dispatch.tell(Event::Held {
                 key,
                 proved_at: self.proved_at,
             });
         }
-        desk.tell(Event::Owner { key });
+        dispatch.tell(Event::Owner { key });
         self.settling = None;
     }
 
@@ -164,44 +167,49 @@ impl Tenure {
     }
 
     /// Has the settle time just come to its end, so that a round is due that ends it? True once.
-    pub(super) fn settling_is_over(&mut self, desk: &Desk) -> bool {
+    pub(super) fn settling_is_over(&mut self, dispatch: &Dispatch) -> bool {
         let Some(settling) = &mut self.settling else {
             return false;
         };
-        let comes = !settling.over && desk.now >= settling.until;
+        let comes = !settling.over && dispatch.now >= settling.until;
         settling.over |= comes;
         comes
     }
 
     /// Has the settle time come to its end that stood in for the barrier, so that nobody has been told `Held` yet?
-    pub(super) fn has_settled_unheld(&mut self, desk: &Desk) -> bool {
+    pub(super) fn has_settled_unheld(&mut self, dispatch: &Dispatch) -> bool {
         let Some(settling) = &mut self.settling else {
             return false;
         };
-        let ends = !settling.held && desk.now >= settling.until;
+        let ends = !settling.held && dispatch.now >= settling.until;
         settling.over |= ends;
         ends
     }
 
     /// The disk has been open, and again only the settle time stands in for the barrier: where nobody has been told `Held`
     /// yet, it begins anew.
-    pub(super) fn settle_anew(&mut self, desk: &Desk) {
+    pub(super) fn settle_anew(&mut self, dispatch: &Dispatch) {
         if let Some(settling) = &mut self.settling
             && !settling.held
         {
-            settling.until = desk.now + desk.config.times.settle;
+            settling.until = dispatch.now + dispatch.config.times.settle;
             settling.over = false;
         }
     }
 
     /// Tells `Owner` when this clean round was sent after the settle time.
-    pub(super) fn settle_by_round(&mut self, desk: &mut Desk, sent_at: Instant, key: Option<Key>) {
+    pub(super) fn settle_by_round(
+        &mut self,
+        dispatch: &mut Dispatch,
+        sent_at: Instant,
+        key: Option<Key>,
+    ) {
         if self
             .settling
             .as_ref()
             .is_some_and(|settling| sent_at >= settling.until)
         {
-            self.settle(desk, key);
+            self.settle(dispatch, key);
         }
     }
 
@@ -210,38 +218,38 @@ impl Tenure {
     }
 
     /// Is it time for a round? Moves the grid on when it is.
-    pub(super) fn round_is_due(&mut self, desk: &mut Desk) -> bool {
-        if desk.now < self.next_round_at {
+    pub(super) fn round_is_due(&mut self, dispatch: &mut Dispatch) -> bool {
+        if dispatch.now < self.next_round_at {
             return false;
         }
-        let times = desk.config.times;
-        let by = desk.now.saturating_since(self.next_round_at);
+        let times = dispatch.config.times;
+        let by = dispatch.now.saturating_since(self.next_round_at);
         if by > times.lateness {
-            desk.tell(Event::Late { by });
+            dispatch.tell(Event::Late { by });
         }
-        while self.next_round_at <= desk.now {
+        while self.next_round_at <= dispatch.now {
             self.next_round_at = self.next_round_at + times.defend_interval;
         }
         true
     }
 
     /// Is the owner fed, so that it may defend?
-    pub(super) fn may_defend(desk: &Desk, fed_at: Instant) -> bool {
-        !desk.stands(Guard::FedToDefend)
-            || desk.now.saturating_since(fed_at) <= desk.config.times.self_stop
+    pub(super) fn may_defend(dispatch: &Dispatch, fed_at: Instant) -> bool {
+        !dispatch.stands(Guard::FedToDefend)
+            || dispatch.now.saturating_since(fed_at) <= dispatch.config.times.self_stop
     }
 
-    pub(super) fn next_deadline(&self, desk: &Desk) -> Instant {
+    pub(super) fn next_deadline(&self, dispatch: &Dispatch) -> Instant {
         let settling = self.settling.as_ref().filter(|settling| !settling.over);
         let settled_at = settling.map(|settling| settling.until);
         self.next_round_at
-            .min(self.stops_at(desk))
+            .min(self.stops_at(dispatch))
             .min(settled_at.unwrap_or(self.next_round_at))
     }
 
     /// When it must stop, for a tenure that is not being defended.
-    pub(super) fn end(&self, desk: &Desk) -> Instant {
-        self.stops_at(desk)
+    pub(super) fn end(&self, dispatch: &Dispatch) -> Instant {
+        self.stops_at(dispatch)
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
@@ -255,8 +263,8 @@ impl Tenure {
 }
 
 /// From when on a clean round proves: its send, for by the time of its reply others may have acted.
-fn proof(desk: &Desk, sent_at: Instant, replied_at: Instant) -> Instant {
-    if desk.stands(Guard::ProofIsSendTime) {
+fn proof(dispatch: &Dispatch, sent_at: Instant, replied_at: Instant) -> Instant {
+    if dispatch.stands(Guard::ProofIsSendTime) {
         sent_at
     } else {
         replied_at
@@ -264,7 +272,7 @@ fn proof(desk: &Desk, sent_at: Instant, replied_at: Instant) -> Instant {
 }
 
 /// Is a reply to what was sent then too old to prove anything?
-pub(super) fn is_stale(desk: &Desk, sent_at: Instant) -> bool {
-    desk.stands(Guard::StaleReplyIsVoid)
-        && desk.now.saturating_since(sent_at) >= desk.config.times.self_stop
+pub(super) fn is_stale(dispatch: &Dispatch, sent_at: Instant) -> bool {
+    dispatch.stands(Guard::StaleReplyIsVoid)
+        && dispatch.now.saturating_since(sent_at) >= dispatch.config.times.self_stop
 }

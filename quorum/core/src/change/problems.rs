@@ -77,7 +77,7 @@ impl Scope {
 
 /// What is wrong there, in an order.
 pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
-    let mut found = Found(BTreeSet::new(), &scope.awaited);
+    let mut found = Findings(BTreeSet::new(), &scope.awaited);
     for broken in &views.broken {
         found.tell(code::USAGE, broken.to_string());
     }
@@ -140,9 +140,9 @@ fn started_before<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, &'a 
 }
 
 /// The problems so far, and the nodes that are awaited.
-struct Found<'a>(BTreeSet<Problem>, &'a BTreeSet<String>);
+struct Findings<'a>(BTreeSet<Problem>, &'a BTreeSet<String>);
 
-impl Found<'_> {
+impl Findings<'_> {
     fn tell(&mut self, code: u8, text: String) {
         self.0.insert(Problem { code, text });
     }

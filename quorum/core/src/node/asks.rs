@@ -195,15 +195,17 @@ impl Node {
     pub(super) fn submit(&mut self, now: Now, whom: Whom, request: &Request) {
         let change = Change::from_bytes(&request.change);
         let concerns_cluster = !change.as_ref().is_ok_and(Change::is_an_applications);
-        let groups = change.as_ref().map(|change| match self.desk.ordering() {
-            Some(ordering) => change.goes_by(ordering.newest().views()),
-            None => BTreeSet::new(),
-        });
+        let groups = change
+            .as_ref()
+            .map(|change| match self.local_copy.ordering() {
+                Some(ordering) => change.goes_by(ordering.newest().views()),
+                None => BTreeSet::new(),
+            });
         let groups = groups.unwrap_or_default();
         let seen = concerns_cluster.then(|| self.seen_of(now.at, Some(&groups)));
         let seen = seen.unwrap_or_default();
         let caller = self.asks.caller(whom);
-        let Some(ordering) = self.desk.ordering() else {
+        let Some(ordering) = self.local_copy.ordering() else {
             let why = String::from("this node is not the owner");
             let whom = self.asks.whom(caller, true);
             let answer = Answer::Unknown { why };

@@ -8,7 +8,7 @@
 //! Somebody has put an older copy of the quorum disk in its place, and the cluster has gone on from there. Whatever is chosen, changes
 //! are lost that people have made. So only a person chooses: the log, by [`Node::take_log`], or a copy, by a recovery.
 
-use super::desk::Desk;
+use super::local_copy::LocalCopy;
 use super::{Event, Node, Now, Output};
 use crate::ids::{NodeNumber, Position};
 use crate::update::{Contradiction, Found, Unlike};
@@ -55,14 +55,14 @@ impl Node {
             let mut others = self.membership.others();
             let is_there = found.node == self.me && found.copy == self.views.position
                 || others.any(|other| other.node == found.node && other.applied == found.copy);
-            let is_settled = self.desk_orders() && found.node == self.me;
+            let is_settled = self.is_ordering() && found.node == self.me;
             is_there && !is_settled
         });
     }
 
     /// A person says that what the quorum disk has counts. This node's copy is set aside, and kept.
     pub fn take_log(&mut self, now: Now) {
-        if let Desk::Follower(copy) = &mut self.desk
+        if let LocalCopy::Follower(copy) = &mut self.local_copy
             && self
                 .contradiction
                 .is_some_and(|found| found.node == self.me)

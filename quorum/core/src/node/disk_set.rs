@@ -1,6 +1,6 @@
 //! What the custody of the quorum disks needs of a node, in addition to what every driver can call.
 
-use super::desk::Desk;
+use super::local_copy::LocalCopy;
 use super::{Node, Now};
 use crate::Instant;
 use crate::ids::{Life, NodeNumber};
@@ -13,7 +13,7 @@ impl Node {
     #[must_use]
     pub fn answers_as_owner(&self, now: Instant) -> bool {
         let from = self.membership.orders_from();
-        self.desk_orders() && from.is_some_and(|from| now >= from)
+        self.is_ordering() && from.is_some_and(|from| now >= from)
     }
 
     pub(crate) const fn number(&self) -> NodeNumber {
@@ -34,12 +34,12 @@ impl Node {
 
     /// It owns the disks, and has not been given their log yet.
     pub(crate) const fn waits_for_log(&self) -> bool {
-        matches!(self.desk, Desk::Reading(_))
+        matches!(self.local_copy, LocalCopy::Reading(_))
     }
 
     /// Its epoch is durable, so its copy is all that is done.
     pub(crate) fn has_begun(&self) -> bool {
-        self.desk_orders()
+        self.is_ordering()
     }
 
     /// The log takes nothing more in this epoch. The node stays the owner, and asks for the log again.
@@ -56,7 +56,7 @@ impl Node {
         if self.copy().database().is_sound() {
             return true;
         }
-        if let Some(ordering) = self.desk.ordering() {
+        if let Some(ordering) = self.local_copy.ordering() {
             ordering.check();
         }
         self.settle(now);
@@ -67,7 +67,7 @@ impl Node {
     pub(crate) fn order_disks(&mut self, now: Now, set: &DiskSet, reason: String) {
         let may_order = self.answers_as_owner(now.at);
         let done = &self.views.views.cluster.disks;
-        let Some(ordering) = self.desk.ordering().filter(|_| may_order) else {
+        let Some(ordering) = self.local_copy.ordering().filter(|_| may_order) else {
             return;
         };
         if ordering.newest().views().cluster.disks != *done {

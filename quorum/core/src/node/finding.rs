@@ -5,7 +5,7 @@
 //! anybody may read it; and whoever this node does know may have a later copy. Both hold nothing but what was written, so
 //! the node goes on from there, as if the owner had sent it.
 
-use super::desk::Desk;
+use super::local_copy::LocalCopy;
 use super::message::Message;
 use super::{LogOrder, Node, Now, Output};
 use crate::Instant;
@@ -27,7 +27,7 @@ pub(super) struct Looks {
 
 impl Node {
     pub(super) fn look_for_news(&mut self, now: Now) {
-        let follows_nobody = matches!(self.desk, Desk::Follower(_)) && !self.left;
+        let follows_nobody = matches!(self.local_copy, LocalCopy::Follower(_)) && !self.left;
         if !follows_nobody || self.membership.role(now.at) != Role::Seeking {
             self.looks = None;
             return;
@@ -60,19 +60,19 @@ impl Node {
     pub fn log_seen(&mut self, now: Now, log: Database) {
         let seeks = self.membership.role(now.at) == Role::Seeking;
         let is_ours = log.cluster() == Some(self.cluster);
-        match &mut self.desk {
-            Desk::Follower(copy) if seeks && is_ours => {
+        match &mut self.local_copy {
+            LocalCopy::Follower(copy) if seeks && is_ours => {
                 if let Some(aside) = copy.catch_up(log) {
                     self.set_aside(now, aside);
                 }
             }
             // Its copies differ.
-            Desk::Ordering(ordering) if is_ours => ordering.replayed(&log),
-            Desk::Follower(_)
-            | Desk::Reading(_)
-            | Desk::Claimed { .. }
-            | Desk::Opening(_)
-            | Desk::Ordering(_) => {}
+            LocalCopy::Ordering(ordering) if is_ours => ordering.replayed(&log),
+            LocalCopy::Follower(_)
+            | LocalCopy::Reading(_)
+            | LocalCopy::Claimed { .. }
+            | LocalCopy::Opening(_)
+            | LocalCopy::Ordering(_) => {}
         }
         self.settle(now);
     }

@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 impl Node {
     pub(super) fn parcel(&mut self, now: Now, from: NodeNumber, parcel: Parcel) {
         let knows_same_disk = self.knows_same_disk(from);
-        if let Some(ordering) = self.desk.ordering() {
+        if let Some(ordering) = self.local_copy.ordering() {
             ordering.knows_same_disk(from, knows_same_disk);
         }
-        match self.desk.receive(now.at, from, parcel) {
+        match self.local_copy.receive(now.at, from, parcel) {
             Ok(received) => {
                 if let Some(log) = received.contradicts {
                     self.is_contradicted(log);
@@ -33,7 +33,7 @@ impl Node {
 
     /// The copy may have moved on: everybody here hears of it at once.
     pub(super) fn read_copy(&mut self, now: Now) {
-        let position = self.desk.copy().position();
+        let position = self.local_copy.copy().position();
         if position == self.views.position {
             return;
         }
@@ -43,7 +43,7 @@ impl Node {
             self.runner.reassigned(now.at, position, []);
             return;
         }
-        let views = self.desk.copy().database().views().clone();
+        let views = self.local_copy.copy().database().views().clone();
         let mut nodes: BTreeMap<NodeNumber, NodeStanding> = views
             .nodes
             .values()
@@ -94,7 +94,7 @@ impl Node {
 
     /// Has nothing changed since the views were read but what applications keep?
     pub(super) fn is_as_before(&self) -> bool {
-        let records = self.desk.copy().records_after(self.views.position);
+        let records = self.local_copy.copy().records_after(self.views.position);
         records.is_some_and(|mut records| {
             !records.any(|record| record.transaction().concerns_cluster())
         })
@@ -117,13 +117,13 @@ impl Node {
             self.reported_to = told;
             self.asks.owner_changed();
             if owner != self.me {
-                let report = Message::Parcel(self.desk.copy().report());
+                let report = Message::Parcel(self.local_copy.copy().report());
                 self.push(Output::Message(vec![owner], report));
                 self.report_state(owner);
             }
         }
         let follows = owner == self.me || self.lease.acts(now.at);
-        let known = follows.then(|| self.desk.copy().position());
+        let known = follows.then(|| self.local_copy.copy().position());
         for (ticket, request) in self.asks.due(now.at, owner, known) {
             if owner == self.me {
                 let whom = Whom {

@@ -6,7 +6,7 @@
 //!
 //! A large database is counted in steps, because the thread that counts also renews leases.
 
-use super::desk::Desk;
+use super::local_copy::LocalCopy;
 use super::{Node, Now, Output};
 use crate::Instant;
 use crate::database::{Database, Recount};
@@ -57,26 +57,29 @@ impl Memory {
 impl Node {
     /// Counts again what is in memory, if it is time.
     pub(super) fn count_memory(&mut self, now: Now) {
-        let databases: &[&Database] = if let Desk::Ordering(ordering) = &self.desk {
+        let databases: &[&Database] = if let LocalCopy::Ordering(ordering) = &self.local_copy {
             &[ordering.copy().database(), ordering.newest()]
         } else {
-            &[self.desk.copy().database()]
+            &[self.local_copy.copy().database()]
         };
         if !self.memory.finds_fault(now.at, databases) {
             return;
         }
         // The copy may be another one by now, so it is counted once more, whole, before it is given up.
         let follows = matches!(self.membership.role(now.at), Role::Member { owner } if self.links.contains(&owner));
-        match &mut self.desk {
-            Desk::Follower(copy) if follows => {
+        match &mut self.local_copy {
+            LocalCopy::Follower(copy) if follows => {
                 if let Some(aside) = copy.check() {
                     self.set_aside(now, aside);
                     // The owner hears that this node has nothing.
                     self.reported_to = None;
                 }
             }
-            Desk::Ordering(ordering) => ordering.check(),
-            Desk::Follower(_) | Desk::Reading(_) | Desk::Claimed { .. } | Desk::Opening(_) => {}
+            LocalCopy::Ordering(ordering) => ordering.check(),
+            LocalCopy::Follower(_)
+            | LocalCopy::Reading(_)
+            | LocalCopy::Claimed { .. }
+            | LocalCopy::Opening(_) => {}
         }
     }
 

@@ -18,11 +18,11 @@
 mod asks;
 mod boot;
 mod choosing;
-mod desk;
 mod disk_set;
 mod finding;
 mod following;
 mod guards;
+mod local_copy;
 mod memory;
 mod message;
 mod named;
@@ -52,8 +52,8 @@ use crate::update::{Contradiction, Copy};
 use crate::views::{Size, Views};
 use asks::{Asks, Whom};
 use boot::Boot;
-use desk::Desk;
 use finding::Looks;
+use local_copy::LocalCopy;
 use state::States;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -112,7 +112,7 @@ pub struct Node {
     contradiction: Option<Contradiction>,
     started: Instant,
     membership: Membership,
-    desk: Desk,
+    local_copy: LocalCopy,
     views: ViewsAt,
     runner: Runner,
     lease: Lease,
@@ -211,7 +211,7 @@ impl Node {
             contradiction: None,
             started: now.at,
             membership: Membership::new(cluster, me, life, times, now.at),
-            desk: Desk::Follower(copy),
+            local_copy: LocalCopy::Follower(copy),
             views: ViewsAt::default(),
             runner: Runner::new(surely_ended, times.frozen_at_most),
             lease: Lease::default(),
@@ -234,7 +234,7 @@ impl Node {
             memory: memory::Memory::default(),
             outputs: VecDeque::new(),
         };
-        if node.desk.copy().position() == Position::START {
+        if node.local_copy.copy().position() == Position::START {
             node.know_only(now, &known, belongs);
         }
         node.read_copy(now);
@@ -255,8 +255,8 @@ impl Node {
     pub fn with_guards(mut self, guards: Guards) -> Self {
         self.membership = self.membership.with_guards(guards.membership);
         self.planner = guards.placement;
-        if let Desk::Follower(copy) = self.desk.take() {
-            self.desk = Desk::Follower(copy.with_guards(guards.update));
+        if let LocalCopy::Follower(copy) = self.local_copy.take() {
+            self.local_copy = LocalCopy::Follower(copy.with_guards(guards.update));
         }
         self
     }
@@ -264,7 +264,7 @@ impl Node {
     /// Lets its memory go wrong, for tests.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
-        self.desk.go_wrong(key, noticed);
+        self.local_copy.go_wrong(key, noticed);
     }
 
     /// Without a copy of the database a node looks for the others. A new one leaves the quorum disk alone.
@@ -329,7 +329,7 @@ impl Node {
             self.push(Output::Message(vec![node], Message::Greeting));
         } else {
             self.links.remove(&node);
-            self.desk.gone(node);
+            self.local_copy.gone(node);
         }
         self.report_anew(node);
         self.states.changed = true;
@@ -386,7 +386,7 @@ impl Node {
     pub fn tick(&mut self, now: Now) {
         self.membership.tick(now.at);
         self.runner.tick(now.at);
-        if let Some(ordering) = self.desk.ordering() {
+        if let Some(ordering) = self.local_copy.ordering() {
             ordering.tick(now.at);
         }
         self.count_memory(now);
@@ -402,11 +402,11 @@ impl Node {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         let orders_from = self.term.map_or(Instant::ZERO, |term| term.orders_from);
-        let plan = self.desk_orders().then(|| self.plan_at.max(orders_from));
+        let plan = self.is_ordering().then(|| self.plan_at.max(orders_from));
         let deadlines = [
             self.membership.next_deadline(),
             self.runner.next_deadline(),
-            self.desk.next_deadline(),
+            self.local_copy.next_deadline(),
             self.asks.next_deadline(),
             self.looks.map(|looks| looks.at),
             self.trust_ends(),
@@ -421,7 +421,7 @@ impl Node {
     /// This node's copy of the database, and its last records.
     #[must_use]
     pub fn copy(&self) -> &Copy {
-        self.desk.copy()
+        self.local_copy.copy()
     }
 
     /// The typed views of that copy.
@@ -490,7 +490,7 @@ impl Node {
             let before = self.outputs.len();
             let position = self.views.position;
             self.drain_membership(now);
-            self.drain_desk(now);
+            self.drain_local_copy(now);
             self.read_copy(now);
             self.look_at_trust(now);
             self.pass_lease(now);
@@ -504,7 +504,7 @@ impl Node {
             self.plan(now);
             self.leave(now);
             // What was just asked or ordered is written now, and not when the next heartbeat comes.
-            self.drain_desk(now);
+            self.drain_local_copy(now);
             if self.outputs.len() == before && self.views.position == position {
                 return;
             }
@@ -532,7 +532,7 @@ impl Node {
                 membership::Output::GiveBack => self.give_back_old_disk(now),
                 membership::Output::Prove => self.push(Output::Disk(DiskOrder::Prove)),
                 membership::Output::BeginEpoch { above } => {
-                    if let Some(ordering) = self.desk.ordering() {
+                    if let Some(ordering) = self.local_copy.ordering() {
                         ordering.seen_epoch(now.at, above);
                     }
                 }

@@ -4,7 +4,7 @@
 //!   held ──claim──► the log is read ──► its epoch begins ──durable──► it gives orders ──► silent, lost, parked, or doubted
 //! ```
 
-use super::desk::Desk;
+use super::local_copy::LocalCopy;
 use super::message::Message;
 use super::{DiskOrder, Event, LogOrder};
 use super::{Node, Now, Output, Term};
@@ -26,7 +26,7 @@ impl Node {
             DiskNews::Held { after_mark, .. } => self.hold(now, after_mark),
             DiskNews::Proved { proof } => {
                 let until = proof + self.times.arbitration.self_stop;
-                if let Some(ordering) = self.desk.ordering() {
+                if let Some(ordering) = self.local_copy.ordering() {
                     ordering.proved(now.at, now.clock.wall_ms, proof, until);
                 }
                 if std::mem::take(&mut self.claims_again) {
@@ -63,19 +63,19 @@ impl Node {
     }
 
     /// What is left of the term's work is this node's copy. One that went wrong in memory is set aside.
-    fn clear_desk(&mut self, now: Now) {
-        if let Some(aside) = self.desk.end_term() {
+    fn clear_local_copy(&mut self, now: Now) {
+        if let Some(aside) = self.local_copy.end_term() {
             self.set_aside(now, aside);
         }
     }
 
     /// The same, and what the log gives counts from then on.
     fn wait_for_log(&mut self, now: Now) {
-        self.clear_desk(now);
-        let Desk::Follower(copy) = self.desk.take() else {
+        self.clear_local_copy(now);
+        let LocalCopy::Follower(copy) = self.local_copy.take() else {
             unreachable!("a term that has ended leaves a copy")
         };
-        self.desk = Desk::Reading(copy);
+        self.local_copy = LocalCopy::Reading(copy);
     }
 
     /// The log was read: this is everything in it. It has been claimed so often, with this time.
@@ -93,14 +93,14 @@ impl Node {
         above: Option<Epoch>,
         is_final: bool,
     ) {
-        let copy = match self.desk.take() {
-            Desk::Reading(copy) => copy,
+        let copy = match self.local_copy.take() {
+            LocalCopy::Reading(copy) => copy,
             // The term in which it was asked for is over.
-            desk @ (Desk::Follower(_)
-            | Desk::Claimed { .. }
-            | Desk::Opening(_)
-            | Desk::Ordering(_)) => {
-                self.desk = desk;
+            local_copy @ (LocalCopy::Follower(_)
+            | LocalCopy::Claimed { .. }
+            | LocalCopy::Opening(_)
+            | LocalCopy::Ordering(_)) => {
+                self.local_copy = local_copy;
                 return;
             }
         };
@@ -114,10 +114,10 @@ impl Node {
                     claimed.keep(copy);
                 }
                 let until = now.at + self.times.lease;
-                self.desk = Desk::Claimed { claimed, until };
+                self.local_copy = LocalCopy::Claimed { claimed, until };
             }
             Err(foreign) => {
-                self.desk = Desk::Follower(copy);
+                self.local_copy = LocalCopy::Follower(copy);
                 self.give_up(now, &foreign.to_string());
             }
         }
@@ -126,7 +126,7 @@ impl Node {
 
     /// The log was read: what members have beside it has come, or does not come.
     pub(super) fn begin_epoch(&mut self, now: Now) {
-        let Desk::Claimed { claimed, until } = &self.desk else {
+        let LocalCopy::Claimed { claimed, until } = &self.local_copy else {
             return;
         };
         let newest = claimed.newest();
@@ -154,7 +154,7 @@ impl Node {
         let others = others.into_iter().chain([UNKNOWN]);
         let others = others.filter(|_| !knows_all);
         self.unsettled = others.map(|node| (node, None)).collect();
-        let Desk::Claimed { claimed, .. } = self.desk.take() else {
+        let LocalCopy::Claimed { claimed, .. } = self.local_copy.take() else {
             unreachable!("it was just looked at")
         };
         let seen = self.membership.highest_epoch().max(newest.epoch);
@@ -174,19 +174,19 @@ impl Node {
         // Two epochs of one number are told apart by the life of their owner's service.
         let mark = self.life.0 ^ now.clock.wall_ms;
         let opening = claimed.begin(now.clock.wall_ms, seen, mark, effects, orders_from);
-        self.desk = Desk::Opening(opening);
+        self.local_copy = LocalCopy::Opening(opening);
     }
 
     /// The log has everything up to this transaction.
     pub fn durable(&mut self, now: Now, upto: Position) {
         let book = self.acts_book();
-        let known = self.desk.copy().database().standing();
-        if self.desk.durable(now.at, upto, &book) {
+        let known = self.local_copy.copy().database().standing();
+        if self.local_copy.durable(now.at, upto, &book) {
             // This node may have known of groups that went elsewhere, and the log does not.
-            if !self.desk.copy().database().includes(known) {
+            if !self.local_copy.copy().database().includes(known) {
                 self.trust_anew(now);
             }
-            let position = self.desk.copy().position();
+            let position = self.local_copy.copy().position();
             self.read_copy(now);
             self.membership.ordering(now.at, position);
             let from = self.term.map_or(now.at, |term| term.orders_from);
@@ -202,17 +202,17 @@ impl Node {
 
     /// The log had no room for this transaction: nothing of it or behind it is there.
     pub fn log_full(&mut self, now: Now, first: Position) {
-        match &mut self.desk {
-            Desk::Opening(opening) => opening.full(first),
-            Desk::Ordering(ordering) => ordering.full(first),
-            Desk::Follower(_) | Desk::Reading(_) | Desk::Claimed { .. } => {}
+        match &mut self.local_copy {
+            LocalCopy::Opening(opening) => opening.full(first),
+            LocalCopy::Ordering(ordering) => ordering.full(first),
+            LocalCopy::Follower(_) | LocalCopy::Reading(_) | LocalCopy::Claimed { .. } => {}
         }
         self.settle(now);
     }
 
     /// The log wants a checkpoint.
     pub fn wants_checkpoint(&mut self, now: Now) {
-        if let Some(ordering) = self.desk.ordering() {
+        if let Some(ordering) = self.local_copy.ordering() {
             ordering.checkpoint();
         }
         self.settle(now);
@@ -220,10 +220,10 @@ impl Node {
 
     /// The log has this checkpoint.
     pub fn checkpointed(&mut self, now: Now, upto: Position) {
-        match &mut self.desk {
-            Desk::Opening(opening) => opening.checkpointed(upto),
-            Desk::Ordering(ordering) => ordering.checkpointed(upto),
-            Desk::Follower(_) | Desk::Reading(_) | Desk::Claimed { .. } => {}
+        match &mut self.local_copy {
+            LocalCopy::Opening(opening) => opening.checkpointed(upto),
+            LocalCopy::Ordering(ordering) => ordering.checkpointed(upto),
+            LocalCopy::Follower(_) | LocalCopy::Reading(_) | LocalCopy::Claimed { .. } => {}
         }
         self.settle(now);
     }
@@ -251,8 +251,8 @@ impl Node {
         self.settle(now);
     }
 
-    pub(super) fn drain_desk(&mut self, now: Now) {
-        while let Some(output) = self.desk.poll_output() {
+    pub(super) fn drain_local_copy(&mut self, now: Now) {
+        while let Some(output) = self.local_copy.poll_output() {
             match output {
                 update::Output::Append(record) => {
                     self.membership.begun(record.position());
@@ -323,7 +323,7 @@ impl Node {
     pub(super) fn end_term(&mut self, now: Now, why: &str) {
         if self.term.take().is_some() {
             self.claims_again = false;
-            self.clear_desk(now);
+            self.clear_local_copy(now);
             self.asks.term_ended();
             self.push(Output::Log(LogOrder::Close));
             self.push(Output::Event(Event::TermEnded { why: why.into() }));

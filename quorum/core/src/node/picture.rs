@@ -4,7 +4,7 @@
 //! made at once, however many groups there are; what it says is put into words elsewhere.
 
 use super::asks::Asks;
-use super::desk::Desk;
+use super::local_copy::LocalCopy;
 use super::memory::Memory;
 use super::{Node, Runner};
 use crate::Instant;
@@ -30,7 +30,7 @@ impl Node {
     pub fn picture(&self) -> Picture {
         let nothing = Runner::new(Instant::ZERO, self.times.frozen_at_most);
         Picture(Self {
-            desk: Desk::Follower(Copy::new(self.desk.copy().database().picture())),
+            local_copy: LocalCopy::Follower(Copy::new(self.local_copy.copy().database().picture())),
             runner: nothing,
             asks: Asks::default(),
             memory: Memory::default(),

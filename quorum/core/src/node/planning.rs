@@ -1,6 +1,6 @@
 //! What an owner orders by itself: where groups go, and who is a node like any other.
 
-use super::desk::Desk;
+use super::local_copy::LocalCopy;
 use super::{Node, Now, named, state};
 use crate::Instant;
 use crate::database::Database;
@@ -26,7 +26,7 @@ impl Node {
     /// The owner's planner: what runs where.
     pub(super) fn plan(&mut self, now: Now) {
         let may_order = self.term.is_some_and(|term| now.at >= term.orders_from);
-        if !may_order || now.at < self.plan_at || !self.desk_orders() {
+        if !may_order || now.at < self.plan_at || !self.is_ordering() {
             return;
         }
         if let Some(next) = self.settles_at(now.at) {
@@ -42,7 +42,7 @@ impl Node {
         let due = now.at + PLAN_INTERVAL;
         self.plan_at = self.next_end(now.at).map_or(due, |end| end.min(due));
         let seen = self.seen(now.at);
-        let Some(ordering) = self.desk.ordering() else {
+        let Some(ordering) = self.local_copy.ordering() else {
             return;
         };
         let newest = ordering.newest();
@@ -113,7 +113,7 @@ impl Node {
     /// All others know the new node: it is one like any other from now on.
     pub(super) fn known(&mut self, now: Now, node: NodeNumber) {
         let name = self.name_of(node).map(str::to_owned);
-        if let (Some(name), Some(ordering)) = (name, self.desk.ordering()) {
+        if let (Some(name), Some(ordering)) = (name, self.local_copy.ordering()) {
             let effects = named::is_known(&name);
             let reason = format!("every node knows {name}");
             ordering.order(now.clock.wall_ms, "membership", reason, effects);
@@ -187,7 +187,7 @@ impl Node {
         state::seen(now, &myself, &known, groups)
     }
 
-    pub(super) fn desk_orders(&self) -> bool {
-        matches!(self.desk, Desk::Ordering(_))
+    pub(super) fn is_ordering(&self) -> bool {
+        matches!(self.local_copy, LocalCopy::Ordering(_))
     }
 }

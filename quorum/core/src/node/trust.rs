@@ -66,7 +66,7 @@ impl Node {
             return;
         }
         // An owner has a book of every lease.
-        let is_settled = self.desk_orders() && self.settles_at(now.at).is_none();
+        let is_settled = self.is_ordering() && self.settles_at(now.at).is_none();
         if is_settled || now.at >= self.trust.over_at {
             self.trust.is_whole = true;
             let views = &self.views.views;

@@ -1,7 +1,7 @@
 //! What starts with the machine, and so beside the cluster.
 
 use super::name;
-use super::systemd::{Systemd, Unit, Why};
+use super::systemd::{LoadedUnit, Systemd, Why};
 use std::fs::read_dir;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -20,7 +20,7 @@ pub(super) fn is_enabled(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
 }
 
 /// Does a part of the machine's start want this very unit?
-pub(super) fn is_wanted(systemd: &Systemd, unit: &Unit) -> Result<bool, Why> {
+pub(super) fn is_wanted(systemd: &Systemd, unit: &LoadedUnit) -> Result<bool, Why> {
     let wanted_by = systemd.wanted_by(unit)?;
     Ok(wanted_by.iter().any(|wanting| wanting.ends_with(".target")))
 }

@@ -53,7 +53,7 @@ pub(super) struct Systemd {
 }
 
 /// A unit, as the manager has it.
-pub(super) struct Unit {
+pub(super) struct LoadedUnit {
     path: OwnedObjectPath,
 }
 
@@ -118,28 +118,28 @@ impl Systemd {
     }
 
     /// The unit, read if it was not yet.
-    pub(super) fn load(&self, unit: &str) -> Result<Unit, Why> {
+    pub(super) fn load(&self, unit: &str) -> Result<LoadedUnit, Why> {
         let answer = self.manage("LoadUnit", &(unit,))?;
         let path = answer.body().deserialize().map_err(trouble)?;
-        Ok(Unit { path })
+        Ok(LoadedUnit { path })
     }
 
     /// `loaded`, `not-found`, `masked`, …
-    pub(super) fn load_state(&self, unit: &Unit) -> Result<String, Why> {
+    pub(super) fn load_state(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, UNIT, "LoadState")
     }
 
     /// Have its files changed since the manager has read them?
-    pub(super) fn is_outdated(&self, unit: &Unit) -> Result<bool, Why> {
+    pub(super) fn is_outdated(&self, unit: &LoadedUnit) -> Result<bool, Why> {
         self.property(unit, UNIT, "NeedDaemonReload")
     }
 
     /// The name that the unit has beside its other names.
-    pub(super) fn own_name(&self, unit: &Unit) -> Result<String, Why> {
+    pub(super) fn own_name(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, UNIT, "Id")
     }
 
-    pub(super) fn doing(&self, unit: &Unit) -> Result<Doing, Why> {
+    pub(super) fn doing(&self, unit: &LoadedUnit) -> Result<Doing, Why> {
         let main_process: u32 = self.property(unit, SERVICE, "MainPID")?;
         let kind: String = self.property(unit, SERVICE, "Type")?;
         Ok(Doing {
@@ -152,12 +152,12 @@ impl Systemd {
     }
 
     /// `active`, `failed`, …, of a unit of any kind.
-    pub(super) fn active(&self, unit: &Unit) -> Result<String, Why> {
+    pub(super) fn active(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, UNIT, "ActiveState")
     }
 
     /// What it says itself, as long as no drop-in of ours does.
-    pub(super) fn own(&self, unit: &Unit) -> Result<Own, Why> {
+    pub(super) fn own(&self, unit: &LoadedUnit) -> Result<Own, Why> {
         let kind: String = self.property(unit, SERVICE, "Type")?;
         let remains: bool = self.property(unit, SERVICE, "RemainAfterExit")?;
         Ok(Own {
@@ -168,49 +168,49 @@ impl Systemd {
     }
 
     /// The files that say what it is.
-    pub(super) fn files(&self, unit: &Unit) -> Result<Vec<String>, Why> {
+    pub(super) fn files(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         let mut files: Vec<String> = self.property(unit, UNIT, "DropInPaths")?;
         files.insert(0, self.property(unit, UNIT, "FragmentPath")?);
         Ok(files)
     }
 
     /// The file from which its own was made, such as an init script.
-    pub(super) fn source(&self, unit: &Unit) -> Result<String, Why> {
+    pub(super) fn source(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, UNIT, "SourcePath")
     }
 
     /// The signal by which it is asked to end.
-    pub(super) fn end_signal(&self, unit: &Unit) -> Result<i32, Why> {
+    pub(super) fn end_signal(&self, unit: &LoadedUnit) -> Result<i32, Why> {
         self.property(unit, SERVICE, "KillSignal")
     }
 
     /// The slice that it is in.
-    pub(super) fn slice(&self, unit: &Unit) -> Result<String, Why> {
+    pub(super) fn slice(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, SERVICE, "Slice")
     }
 
     /// The units that say they are part of this one.
-    pub(super) fn parts(&self, unit: &Unit) -> Result<Vec<String>, Why> {
+    pub(super) fn parts(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         self.property(unit, UNIT, "ConsistsOf")
     }
 
     /// The units that start with this one.
-    pub(super) fn wants(&self, unit: &Unit) -> Result<Vec<String>, Why> {
+    pub(super) fn wants(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         self.all_of(unit, &["Wants", "Requires", "BindsTo"])
     }
 
     /// When its last run began, in seconds since 1970.
-    pub(super) fn began_at_s(&self, unit: &Unit) -> Result<u64, Why> {
+    pub(super) fn began_at_s(&self, unit: &LoadedUnit) -> Result<u64, Why> {
         let microseconds: u64 = self.property(unit, UNIT, "InactiveExitTimestamp")?;
         Ok(microseconds / 1_000_000)
     }
 
     /// The units that start this one with themselves.
-    pub(super) fn wanted_by(&self, unit: &Unit) -> Result<Vec<String>, Why> {
+    pub(super) fn wanted_by(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         self.all_of(unit, &["WantedBy", "RequiredBy", "TriggeredBy"])
     }
 
-    fn all_of(&self, unit: &Unit, ways: &[&str]) -> Result<Vec<String>, Why> {
+    fn all_of(&self, unit: &LoadedUnit, ways: &[&str]) -> Result<Vec<String>, Why> {
         let mut all = Vec::new();
         for way in ways {
             all.extend(self.property::<Vec<String>>(unit, UNIT, way)?);
@@ -344,7 +344,7 @@ impl Systemd {
         self.within(call)
     }
 
-    fn property<T>(&self, unit: &Unit, interface: &str, name: &str) -> Result<T, Why>
+    fn property<T>(&self, unit: &LoadedUnit, interface: &str, name: &str) -> Result<T, Why>
     where
         T: TryFrom<OwnedVariant, Error = zbus::Error>,
     {

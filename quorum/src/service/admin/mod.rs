@@ -16,11 +16,11 @@ mod address;
 #[cfg(feature = "cluster")]
 mod ask;
 mod client;
-#[cfg(feature = "cluster")]
-mod desk;
 mod dry_run;
 #[cfg(feature = "cluster")]
 mod https;
+#[cfg(feature = "cluster")]
+mod intake;
 #[cfg(feature = "cluster")]
 mod reply;
 #[cfg(feature = "cluster")]

@@ -1,7 +1,7 @@
 //! The socket, and one task for each request.
 
 use super::ask::{Ask, Way, Who, is_operator};
-use super::desk::{Clock, Desk, Target, read_body};
+use super::intake::{Clock, Intake, Target, read_body};
 use super::response::{Refusal, Sent, document};
 use super::{Problem, REQUEST_BYTES_MAX};
 use crate::service::requests::{Caller, LogIn, LogOut, May, WhoAmI};
@@ -100,9 +100,9 @@ impl AdminServer {
             let Ok(listener) = UnixListener::from_std(listener) else {
                 return;
             };
-            let desk = Desk::open(on_ask);
+            let intake = Intake::open(on_ask);
             tokio::select! {
-                () = receive(&listener, &desk, settings.node.into()) => {}
+                () = receive(&listener, &intake, settings.node.into()) => {}
                 _dropped = stopped => {}
             }
             drop(listener);
@@ -147,7 +147,7 @@ fn bind(path: &Path, mode: u32) -> io::Result<std::os::unix::net::UnixListener> 
 }
 
 /// Lets in as many as there is room for, for ever.
-async fn receive(listener: &UnixListener, desk: &Arc<Desk>, node: Arc<str>) {
+async fn receive(listener: &UnixListener, intake: &Arc<Intake>, node: Arc<str>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // The semaphore is never closed.
     while let Ok(place) = room.clone().acquire_owned().await {
@@ -158,9 +158,9 @@ async fn receive(listener: &UnixListener, desk: &Arc<Desk>, node: Arc<str>) {
                 if is_crowded && !uid.is_some_and(is_operator) {
                     continue;
                 }
-                let (desk, node) = (desk.clone(), node.clone());
+                let (intake, node) = (intake.clone(), node.clone());
                 tokio::spawn(async move {
-                    attend(&desk, &node, stream, uid).await;
+                    attend(&intake, &node, stream, uid).await;
                     drop(place);
                 });
             }
@@ -180,7 +180,7 @@ struct Connection<'a> {
 }
 
 /// Serves one connection until it ends.
-async fn attend(desk: &Desk, node: &str, stream: UnixStream, uid: Option<u32>) {
+async fn attend(intake: &Intake, node: &str, stream: UnixStream, uid: Option<u32>) {
     let connection = &Connection {
         node,
         uid,
@@ -188,7 +188,7 @@ async fn attend(desk: &Desk, node: &str, stream: UnixStream, uid: Option<u32>) {
         clock: Clock::default(),
     };
     let serve = service_fn(move |request| async move {
-        let answered = answer(desk, connection, request).await;
+        let answered = answer(intake, connection, request).await;
         Ok::<_, Infallible>(answered.unwrap_or_else(Refusal::into_response))
     });
     let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), serve);
@@ -197,7 +197,7 @@ async fn attend(desk: &Desk, node: &str, stream: UnixStream, uid: Option<u32>) {
 }
 
 async fn answer(
-    desk: &Desk,
+    intake: &Intake,
     connection: &Connection<'_>,
     request: Request<Incoming>,
 ) -> Result<Response<Sent>, Refusal> {
@@ -222,7 +222,8 @@ async fn answer(
         return Err(Problem::new(code::USAGE, what, "send the request without logging in").into());
     }
     let who = Who { uid, name };
-    desk.ask(&connection.clock, who, Way::Socket, target, body)
+    intake
+        .ask(&connection.clock, who, Way::Socket, target, body)
         .await
 }
 

@@ -71,14 +71,14 @@ pub struct GatewaySettings {
 /// Serves the page on the loopback until it is dropped.
 #[derive(Debug)]
 pub struct Gateway {
-    desk: Arc<Desk>,
+    shared: Arc<Shared>,
     address: SocketAddr,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Desk {
+struct Shared {
     read_only: bool,
     state: Mutex<State>,
 }
@@ -99,7 +99,7 @@ impl Gateway {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, settings.port))?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
-        let desk = Arc::new(Desk {
+        let shared = Arc::new(Shared {
             read_only: settings.read_only,
             state: Mutex::new(State {
                 socket: settings.socket,
@@ -108,7 +108,7 @@ impl Gateway {
             }),
         });
         let (stop, stopped) = oneshot::channel::<()>();
-        let of_thread = desk.clone();
+        let of_thread = shared.clone();
         let thread = runtime::thread("qctl-console", move || async move {
             // A runtime accepts every listener that is bound and non-blocking.
             let Ok(listener) = TcpListener::from_std(listener) else {
@@ -120,7 +120,7 @@ impl Gateway {
             }
         })?;
         Ok(Self {
-            desk,
+            shared,
             address,
             stop: Some(stop),
             thread: Some(thread),
@@ -133,19 +133,19 @@ impl Gateway {
     /// # Errors
     /// When the OS has no random numbers.
     pub fn link(&self) -> io::Result<String> {
-        let secret = self.desk.state().sessions.link(now())?;
+        let secret = self.shared.state().sessions.link(now())?;
         Ok(format!("http://{}/#once={secret}", self.address))
     }
 
     /// Passes further requests to the service behind this socket.
     pub fn switch_to(&self, socket: &Path) {
-        socket.clone_into(&mut self.desk.state().socket);
+        socket.clone_into(&mut self.shared.state().socket);
     }
 
     /// Has a page asked for something in the last few seconds?
     #[must_use]
     pub fn is_watched(&self) -> bool {
-        let last = self.desk.state().last_request;
+        let last = self.shared.state().last_request;
         last.is_some_and(|last| now() < last + WATCHED_FOR)
     }
 }
@@ -160,7 +160,7 @@ impl Drop for Gateway {
     }
 }
 
-async fn accept(listener: &TcpListener, desk: &Arc<Desk>) {
+async fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // The semaphore is never closed.
     while let Ok(place) = room.clone().acquire_owned().await {
@@ -168,19 +168,19 @@ async fn accept(listener: &TcpListener, desk: &Arc<Desk>) {
             tokio::time::sleep(ACCEPT_AGAIN).await;
             continue;
         };
-        let desk = desk.clone();
+        let shared = shared.clone();
         tokio::spawn(async move {
-            serve(&desk, stream).await;
+            serve(&shared, stream).await;
             drop(place);
         });
     }
 }
 
-async fn serve(desk: &Desk, stream: TcpStream) {
+async fn serve(shared: &Shared, stream: TcpStream) {
     // Without it answers are only slower.
     drop(stream.set_nodelay(true));
     let service = service_fn(move |request| async move {
-        let answer = desk.answer(request).await;
+        let answer = shared.answer(request).await;
         let mut answer =
             answer.unwrap_or_else(|(status, error)| document(status, &json!({ "error": error })));
         for (name, value) in HEADERS {
@@ -198,7 +198,7 @@ async fn serve(desk: &Desk, stream: TcpStream) {
     drop(connection.await);
 }
 
-impl Desk {
+impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// The bound on opening the disk.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
-enum Order {
+enum ContenderOrder {
     Arbiter(ArbiterOrder),
     Look,
     /// What the log says, or nothing.
@@ -43,7 +43,7 @@ struct Term {
 /// The terms of this node. Dropping it is a crash to the disk.
 #[derive(Debug)]
 pub struct Contender {
-    orders: Sender<Order>,
+    orders: Sender<ContenderOrder>,
     present: Present,
     /// A network leads to this node, by the last word of its service.
     is_reached: Arc<AtomicBool>,
@@ -57,7 +57,7 @@ impl std::fmt::Debug for Term {
     }
 }
 
-impl std::fmt::Debug for Order {
+impl std::fmt::Debug for ContenderOrder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Arbiter(_) => "for the arbiter",
@@ -145,14 +145,14 @@ impl Contender {
 
     /// Read the cluster's log, whoever writes it; [`Told::LogSeen`] says what it has, if it can be read.
     pub fn look(&self) {
-        self.send(Order::Look);
+        self.send(ContenderOrder::Look);
     }
 
     pub(in crate::service) fn order(&self, order: ArbiterOrder) {
-        self.send(Order::Arbiter(order));
+        self.send(ContenderOrder::Arbiter(order));
     }
 
-    fn send(&self, order: Order) {
+    fn send(&self, order: ContenderOrder) {
         // Without its thread there is no service either.
         let _ended = self.orders.send(order);
     }
@@ -212,11 +212,11 @@ struct Work {
     is_reached: Arc<AtomicBool>,
     /// The log is being read on a thread of its own.
     looks: bool,
-    orders: Sender<Order>,
+    orders: Sender<ContenderOrder>,
 }
 
 impl Work {
-    fn run(mut self, ordered: &Receiver<Order>) {
+    fn run(mut self, ordered: &Receiver<ContenderOrder>) {
         while !self.contention.is_over() {
             let order = match self.contention.next_deadline() {
                 Some(due) => ordered.recv_timeout(due.saturating_since(now())),
@@ -231,22 +231,22 @@ impl Work {
         }
     }
 
-    fn take(&mut self, order: Order) {
+    fn take(&mut self, order: ContenderOrder) {
         match order {
-            Order::Arbiter(order) => self.contention.order(order),
-            Order::Look => self.look(),
-            Order::Looked(found) => {
+            ContenderOrder::Arbiter(order) => self.contention.order(order),
+            ContenderOrder::Look => self.look(),
+            ContenderOrder::Looked(found) => {
                 self.looks = false;
                 (self.report)(News::Seen(found), None);
             }
-            Order::Notice(notice) => {
+            ContenderOrder::Notice(notice) => {
                 if let Happening::Arbitration(event) = notice.what {
                     self.contention.hear(&event);
                     self.carry_out();
                     (self.report)(News::Event(event), None);
                 }
             }
-            Order::Over => {
+            ContenderOrder::Over => {
                 // The way to a dead disk closes slowly, and the node looks in here with every heartbeat.
                 let over = lock(&self.present).take();
                 drop(over);
@@ -313,11 +313,11 @@ impl Work {
         let orders = self.orders.clone();
         std::thread::spawn(move || {
             while let Some(notice) = notices.next() {
-                if orders.send(Order::Notice(notice)).is_err() {
+                if orders.send(ContenderOrder::Notice(notice)).is_err() {
                     return;
                 }
             }
-            let _ended = orders.send(Order::Over);
+            let _ended = orders.send(ContenderOrder::Over);
         });
     }
 
@@ -336,7 +336,7 @@ impl Work {
                 is_meant(&disk, wwid.as_deref()).ok().map(|()| lun)
             });
             let found = lun.and_then(|lun| read(&seat, &lun));
-            let _ended = orders.send(Order::Looked(found));
+            let _ended = orders.send(ContenderOrder::Looked(found));
         });
     }
 

@@ -34,7 +34,7 @@ pub struct Claim {
     pub brought: Option<Brought>,
 }
 
-enum Order {
+enum WriterOrder {
     Claim(Box<(LogClaim, Lun, Ownership)>),
     Job(LogJob),
 }
@@ -45,10 +45,10 @@ type Report = Box<dyn Fn(u64, LogNews) + Send>;
 /// The log of the node's terms.
 #[derive(Debug)]
 pub struct Writer {
-    orders: Sender<Order>,
+    orders: Sender<WriterOrder>,
 }
 
-impl std::fmt::Debug for Order {
+impl std::fmt::Debug for WriterOrder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Claim(_) => "claim",
@@ -126,11 +126,11 @@ impl Writer {
     }
 
     pub(in crate::service) fn claim_on(&self, claim: LogClaim, lun: Lun, ownership: Ownership) {
-        self.order(Order::Claim(Box::new((claim, lun, ownership))));
+        self.order(WriterOrder::Claim(Box::new((claim, lun, ownership))));
     }
 
     pub(in crate::service) fn perform(&self, job: LogJob) {
-        self.order(Order::Job(job));
+        self.order(WriterOrder::Job(job));
     }
 
     /// Append these, in order; [`Told::Durable`] says how far they are durable.
@@ -153,7 +153,7 @@ impl Writer {
         self.perform(LogJob::Close);
     }
 
-    fn order(&self, order: Order) {
+    fn order(&self, order: WriterOrder) {
         // Without its thread there is no service either.
         let _ended = self.orders.send(order);
     }
@@ -170,33 +170,33 @@ struct Work {
 }
 
 impl Work {
-    fn run(mut self, ordered: &Receiver<Order>) {
+    fn run(mut self, ordered: &Receiver<WriterOrder>) {
         let mut held_back = None;
         while let Some(order) = held_back.take().or_else(|| self.next(ordered)) {
             match order {
-                Order::Claim(claim) => {
+                WriterOrder::Claim(claim) => {
                     let (claim, lun, ownership) = *claim;
                     (self.open, self.ticket) = (None, claim.ticket);
                     let opened = self.claim(claim, &lun, ownership);
                     (self.report)(self.ticket, opened.unwrap_or_else(LogNews::Ended));
                 }
-                Order::Job(LogJob::Append(mut records)) => {
+                WriterOrder::Job(LogJob::Append(mut records)) => {
                     while records.len() < BATCH_MAX && held_back.is_none() {
                         match ordered.try_recv() {
-                            Ok(Order::Job(LogJob::Append(more))) => records.extend(more),
+                            Ok(WriterOrder::Job(LogJob::Append(more))) => records.extend(more),
                             Ok(other) => held_back = Some(other),
                             Err(_) => break,
                         }
                     }
                     self.perform(LogJob::Append(records));
                 }
-                Order::Job(job) => self.perform(job),
+                WriterOrder::Job(job) => self.perform(job),
             }
         }
     }
 
     /// The next order; before a longer wait for it the log is sealed.
-    fn next(&mut self, ordered: &Receiver<Order>) -> Option<Order> {
+    fn next(&mut self, ordered: &Receiver<WriterOrder>) -> Option<WriterOrder> {
         if let Some((log, _)) = self.open.as_mut().filter(|(log, _)| log.wants_seal()) {
             match ordered.recv_timeout(SILENCE) {
                 Ok(order) => return Some(order),

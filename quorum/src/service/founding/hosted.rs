@@ -1,7 +1,7 @@
 //! Preparing the quorum disk that this machine hosts itself.
 
 use super::{FoundingError, LogLabel, LogOnDisk};
-use crate::service::hosted::{DiskName, HostKind, Label, Unit};
+use crate::service::hosted::{DiskName, HostKind, HostedUnit, Label};
 use crate::service::identity::Identity;
 use crate::service::node::Places;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ pub(super) fn prepare(
         host,
     };
     Ok(LogOnDisk {
-        wwid: Unit::format(places, &label).map_err(FoundingError::state(places))?,
+        wwid: HostedUnit::format(places, &label).map_err(FoundingError::state(places))?,
         disk: DiskName::new(HostKind::Node, node, listen, host).to_string(),
         bytes: None,
     })

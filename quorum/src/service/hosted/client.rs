@@ -2,7 +2,7 @@
 
 use super::link::Link;
 use super::name::{self, DiskName};
-use super::unit::{self, Unit};
+use super::unit::{self, HostedUnit};
 use super::wire::{Done, Request, TRANSFER_BYTES_MAX};
 use super::{file, lock};
 use crate::service::identity::{Fingerprint, Identity};
@@ -30,7 +30,7 @@ pub(in crate::service) struct Caller {
     cluster: ClusterId,
     node: NodeNumber,
     identity: Arc<Identity>,
-    own: Option<Arc<Unit>>,
+    own: Option<Arc<HostedUnit>>,
     hosts: Mutex<BTreeMap<Fingerprint, Known>>,
 }
 
@@ -63,7 +63,7 @@ impl Caller {
         cluster: ClusterId,
         node: NodeNumber,
         identity: Arc<Identity>,
-        own: Option<Arc<Unit>>,
+        own: Option<Arc<HostedUnit>>,
     ) -> Arc<Self> {
         let caller = Arc::new(Self {
             cluster,
@@ -89,7 +89,7 @@ impl Caller {
         &self.identity
     }
 
-    pub(super) fn own_disk(&self, host: Fingerprint) -> Option<&Unit> {
+    pub(super) fn own_disk(&self, host: Fingerprint) -> Option<&HostedUnit> {
         let own = self.own.as_deref();
         own.filter(|unit| unit.label().host == host)
     }

@@ -69,7 +69,7 @@ impl Stamp {
 }
 
 /// What is at the path of the file.
-pub(super) enum Found {
+pub(super) enum Opened {
     Missing,
     /// Truncated, damaged, or a disk of another cluster.
     Unusable,
@@ -88,13 +88,13 @@ pub(super) struct DiskFile {
 
 impl DiskFile {
     /// An error of the file system is returned, not taken for damage: it may pass, and the data is still there then.
-    pub(super) fn open(path: &Path, wwid: &str) -> io::Result<Found> {
+    pub(super) fn open(path: &Path, wwid: &str) -> io::Result<Opened> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Missing),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Opened::Missing),
             opened => opened?,
         };
         if file.metadata()?.len() != FILE_BYTES {
-            return Ok(Found::Unusable);
+            return Ok(Opened::Unusable);
         }
         // A process that was killed may have left changes in the page cache.
         file.sync_data()?;
@@ -110,10 +110,10 @@ impl DiskFile {
         }
         let newest = images.into_iter().max_by_key(|(count, ..)| *count);
         let (Some(stamp), Some((written, slot, unit))) = (stamp, newest) else {
-            return Ok(Found::Unusable);
+            return Ok(Opened::Unusable);
         };
         if stamp.wwid != wwid {
-            return Ok(Found::Unusable);
+            return Ok(Opened::Unusable);
         }
         let doubt = stamp.doubt(&Stamp::of(&file, wwid)?);
         let mut count = [0; 8];
@@ -123,7 +123,7 @@ impl DiskFile {
             count: u64::from_be_bytes(count).max(written),
             next_slot: 1 - slot,
         };
-        Ok(Found::Disk(file, Box::new(unit), doubt))
+        Ok(Opened::Disk(file, Box::new(unit), doubt))
     }
 
     /// Replaces whatever is at the path by a disk with an empty log. All its blocks are allocated.
@@ -288,7 +288,7 @@ mod tests {
         }
         let opened = DiskFile::open(&path, WWID).unwrap();
         fs::remove_file(path).unwrap();
-        let Found::Disk(disk, unit, doubt) = opened else {
+        let Opened::Disk(disk, unit, doubt) = opened else {
             panic!("it is taken for no disk");
         };
         assert!(doubt.unwrap().contains("another machine id"));

@@ -44,7 +44,7 @@ pub use name::{DiskName, HostKind};
 pub(super) use probes::Probes;
 pub(super) use roster::{Member, Roster};
 pub(super) use server::Server;
-pub(super) use unit::{Label, Unit};
+pub(super) use unit::{HostedUnit, Label};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

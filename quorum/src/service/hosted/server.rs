@@ -2,7 +2,7 @@
 
 use super::lock;
 use super::roster::Roster;
-use super::unit::Unit;
+use super::unit::HostedUnit;
 use super::wire::{self, PROTOCOL, Reply, Request, Timed};
 use crate::host::realtime::make_thread_preferred;
 use crate::service::comms::{CommsError, tls};
@@ -41,7 +41,7 @@ pub(in crate::service) struct Server {
 }
 
 struct Shared {
-    unit: Arc<Unit>,
+    unit: Arc<HostedUnit>,
     tls: Arc<ServerConfig>,
     on_roster: OnRoster,
     connections: Mutex<Connections>,
@@ -73,7 +73,7 @@ impl Server {
     pub(in crate::service) fn start(
         identity: &Identity,
         listen: &[SocketAddr],
-        unit: Arc<Unit>,
+        unit: Arc<HostedUnit>,
         on_roster: impl Fn(Fingerprint, Roster) -> io::Result<()> + Send + Sync + 'static,
     ) -> Result<Self, CommsError> {
         let asked = Arc::clone(&unit);

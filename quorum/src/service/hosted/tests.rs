@@ -2,7 +2,7 @@
 
 use super::link::Link;
 use super::wire::Request;
-use super::{Caller, DiskName, HostKind, Label, Member, Roster, Server, Unit, lock, open};
+use super::{Caller, DiskName, HostKind, HostedUnit, Label, Member, Roster, Server, lock, open};
 use crate::lun::Lun;
 use crate::service::identity::Identity;
 use crate::service::node::Places;
@@ -35,7 +35,7 @@ struct World {
     roster: Roster,
     address: SocketAddr,
     reports: Arc<Mutex<Vec<String>>>,
-    running: Option<(Server, Arc<Unit>)>,
+    running: Option<(Server, Arc<HostedUnit>)>,
 }
 
 impl World {
@@ -73,7 +73,7 @@ impl World {
         let reports = Arc::clone(&self.reports);
         let report = move |text| lock(&reports).push(text);
         let (places, label) = (Places::under(&self.folder), self.label.clone());
-        let unit = Arc::new(Unit::open(&places, label, self.roster.clone(), report).unwrap());
+        let unit = Arc::new(HostedUnit::open(&places, label, self.roster.clone(), report).unwrap());
         let server = Server::start(&self.host, &[self.address], unit.clone(), |_, _| Ok(()));
         let server = server.unwrap();
         self.address = server.address();

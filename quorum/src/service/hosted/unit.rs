@@ -4,7 +4,7 @@
 //! SET, PREEMPT AND ABORT) begins a new era. Each connection has one request under way at most, so refusing the first
 //! request of every other connection in the new era refuses everything that was sent before the barrier.
 
-use super::file::{DiskFile, Found};
+use super::file::{DiskFile, Opened};
 use super::marks::Marks;
 use super::roster::Roster;
 use super::wire::{Done, Reply, Request, TRANSFER_BYTES_MAX};
@@ -82,7 +82,7 @@ struct State {
 }
 
 /// The disk that this machine hosts.
-pub(in crate::service) struct Unit {
+pub(in crate::service) struct HostedUnit {
     label: Label,
     path: PathBuf,
     state: Mutex<State>,
@@ -97,7 +97,7 @@ pub(in crate::service) struct Unit {
     report: Box<dyn Fn(String) + Send + Sync>,
 }
 
-impl Unit {
+impl HostedUnit {
     /// Replaces the file by one with an empty log. Returns the disk's world-wide name.
     pub(in crate::service) fn format(places: &Places, label: &Label) -> io::Result<String> {
         let mut marks = Marks::open(places, &label.wwid())?;
@@ -117,13 +117,13 @@ impl Unit {
         let named = |why: io::Error| io::Error::other(format!("{}: {why}", path.display()));
         let marks = Marks::open(places, &label.wwid()).map_err(named)?;
         let (state, doubt) = match DiskFile::open(&path, &label.wwid()).map_err(named)? {
-            Found::Disk(file, rules, doubt) => {
+            Opened::Disk(file, rules, doubt) => {
                 let is_older = file.count() < marks.count();
                 let older = is_older.then_some("is older than what this machine has written to it");
                 let rules = *rules;
                 (State { rules, file }, doubt.or(older))
             }
-            Found::Missing | Found::Unusable => {
+            Opened::Missing | Opened::Unusable => {
                 if marks.count() > 0 {
                     report(format!(
                         "{} was missing or damaged, and has an empty log now",

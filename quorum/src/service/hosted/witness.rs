@@ -5,7 +5,7 @@
 
 use super::roster::Roster;
 use super::server::Server;
-use super::unit::{Label, Unit};
+use super::unit::{HostedUnit, Label};
 use super::{DiskName, HostKind, lock};
 use crate::service::comms;
 use crate::service::files;
@@ -184,7 +184,7 @@ pub fn status(places: &Places) -> io::Result<WitnessStatus> {
 /// A witness that serves its disk until it is dropped.
 pub struct Witness {
     seat: WitnessSeat,
-    unit: Arc<Unit>,
+    unit: Arc<HostedUnit>,
     heard: Arc<Mutex<BTreeMap<Fingerprint, Instant>>>,
     socket: UnixListener,
     _server: Server,
@@ -221,7 +221,7 @@ impl Witness {
         let path = own.state.join(ROSTER);
         let missing = || io::Error::other(format!("{} is missing", path.display()));
         let roster = read(&path)?.ok_or_else(missing)?;
-        let unit = Arc::new(Unit::open(&own, label, roster, report)?);
+        let unit = Arc::new(HostedUnit::open(&own, label, roster, report)?);
         let heard = Arc::new(Mutex::new(BTreeMap::new()));
         let (disk, contacts) = (Arc::clone(&unit), Arc::clone(&heard));
         let on_roster = move |node, roster: Roster| {

@@ -156,7 +156,7 @@ impl Persistent {
                 .seen
                 .as_ref()
                 .is_some_and(|seen| !seen.registrations.is_empty());
-            if self.desk.config.policy.wait && others {
+            if self.dispatch.config.policy.wait && others {
                 // The last REGISTER of any nexus decides: another's may have come in between.
                 self.lost(None, Some(registered_at));
             } else {
@@ -185,7 +185,7 @@ impl Persistent {
         }
         let held = state.reservation;
         let holds = held.is_some_and(|held| held.key == Some(key));
-        let waits = noting && !self.has_earned(key) && !self.desk.config.policy.others_are_down;
+        let waits = noting && !self.has_earned(key) && !self.dispatch.config.policy.others_are_down;
         // Others that contend are without their owner, which this node was: it had better be that again at once.
         let alone = state.registrations.iter().all(|one| one.key == key);
         if holds && !waits && !(self.in_line && alone) {
@@ -193,8 +193,8 @@ impl Persistent {
             return;
         }
         let foreign = self.foreign_in(state);
-        let refuse_foreign = !self.desk.config.policy.evict_foreign
-            && self.desk.stands(Guard::ForeignRefusedInChallenge);
+        let refuse_foreign = !self.dispatch.config.policy.evict_foreign
+            && self.dispatch.stands(Guard::ForeignRefusedInChallenge);
         if !foreign.is_empty() && refuse_foreign && self.waits_behind(held) {
             self.lost(held, Some(registered_at));
             return;
@@ -205,11 +205,11 @@ impl Persistent {
             });
             return;
         }
-        if !state.has_key(key) && self.desk.stands(Guard::OwnKeySurvived) {
+        if !state.has_key(key) && self.dispatch.stands(Guard::OwnKeySurvived) {
             self.lost_to_defender(noted, held, registered_at);
         } else if noting {
             self.note(held);
-        } else if held != noted && self.desk.stands(Guard::HolderUnchanged) {
+        } else if held != noted && self.dispatch.stands(Guard::HolderUnchanged) {
             self.lost(held, Some(registered_at));
         } else {
             self.take();
@@ -225,19 +225,19 @@ impl Persistent {
         };
         let key = challenge.key;
         if noting && let Some(old) = challenge.replaced {
-            self.desk.tell(Event::Reborn {
+            self.dispatch.tell(Event::Reborn {
                 old,
                 was_holder: true,
             });
         }
-        let earlier_until = challenge.earlier_owner_until(self.desk.now);
+        let earlier_until = challenge.earlier_owner_until(self.dispatch.now);
         self.win(key, How::FoundHolding);
         self.win_after(earlier_until, false);
     }
 
     /// The state after one's own REGISTER.
     fn note(&mut self, held: Option<Reservation>) {
-        let policy = self.desk.config.policy;
+        let policy = self.dispatch.config.policy;
         let in_line = self.in_line;
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
@@ -245,7 +245,7 @@ impl Persistent {
         challenge.noted = held;
         if let Some(old) = challenge.replaced {
             let was_holder = in_line && held.and_then(|held| held.key) == Some(challenge.key);
-            self.desk.tell(Event::Reborn { old, was_holder });
+            self.dispatch.tell(Event::Reborn { old, was_holder });
         }
         if held.is_some() && policy.no_preempt {
             let registered_at = challenge.registered_at;
@@ -261,7 +261,7 @@ impl Persistent {
         if policy.has_log && held.is_some() {
             self.read_mark();
         }
-        self.desk.tell(Event::Waiting {
+        self.dispatch.tell(Event::Waiting {
             holder: held,
             until,
         });
@@ -273,13 +273,13 @@ impl Persistent {
         };
         challenge.stage = Stage::Mark;
         challenge.mark_at = None;
-        self.desk.question(|id| Output::ReadMark { id });
+        self.dispatch.question(|id| Output::ReadMark { id });
     }
 
     /// What the superblock says, read after one's own REGISTER and after the holder was noted.
     pub(super) fn on_mark(&mut self, id: CommandId, mark: Option<ParkedMark>) {
-        let names_holder = self.desk.stands(Guard::ParkedMarkNamesHolder);
-        let answered = self.desk.is_answered(id);
+        let names_holder = self.dispatch.stands(Guard::ParkedMarkNamesHolder);
+        let answered = self.dispatch.is_answered(id);
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
@@ -289,12 +289,12 @@ impl Persistent {
         challenge.stage = Stage::Waiting;
         let holder = challenge.noted.and_then(|held| held.key);
         let parked = mark.is_some_and(|mark| holder == Some(mark.holder) || !names_holder);
-        challenge.parked_at = parked.then_some(self.desk.now);
+        challenge.parked_at = parked.then_some(self.dispatch.now);
         if parked && !self.in_line {
             self.take();
         } else if !parked {
-            let again = self.desk.config.times.defend_interval / MARK_LOOKS;
-            challenge.mark_at.get_or_insert(self.desk.now + again);
+            let again = self.dispatch.config.times.defend_interval / MARK_LOOKS;
+            challenge.mark_at.get_or_insert(self.dispatch.now + again);
         }
     }
 
@@ -302,7 +302,7 @@ impl Persistent {
     pub(crate) fn may_take(&mut self, now: Instant) {
         let was_in_line = std::mem::take(&mut self.in_line);
         if was_in_line && self.noted_has_parked() {
-            self.desk.now = self.desk.now.max(now);
+            self.dispatch.now = self.dispatch.now.max(now);
             self.take();
         }
         if was_in_line && let Phase::Resting { until } = &mut self.phase {
@@ -323,8 +323,8 @@ impl Persistent {
 
     /// Somebody says that the disk was handed over.
     pub(super) fn look_for_the_mark_now(&mut self) {
-        let now = self.desk.now;
-        let has_log = self.desk.config.policy.has_log;
+        let now = self.dispatch.now;
+        let has_log = self.dispatch.config.policy.has_log;
         match &mut self.phase {
             // A read that is under way may have begun before the mark was there: another follows it.
             Phase::Challenge(challenge)
@@ -346,7 +346,7 @@ impl Persistent {
     }
 
     pub(super) fn look_when_due(&mut self) {
-        let full_wait = self.desk.stands(Guard::FullWait);
+        let full_wait = self.dispatch.stands(Guard::FullWait);
         let in_line = self.in_line;
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
@@ -355,11 +355,11 @@ impl Persistent {
             return;
         }
         let waits = matches!(challenge.stage, Stage::Mark | Stage::Waiting);
-        let due = self.desk.now >= challenge.ready_until.unwrap_or(challenge.look_at);
+        let due = self.dispatch.now >= challenge.ready_until.unwrap_or(challenge.look_at);
         let mark_at = challenge
             .mark_at
             .filter(|_| challenge.ready_until.is_none());
-        let mark_due = mark_at.is_some_and(|at| self.desk.now >= at);
+        let mark_due = mark_at.is_some_and(|at| self.dispatch.now >= at);
         if waits && (due || !full_wait) {
             challenge.stage = Stage::Looking;
             self.read_state();
@@ -377,9 +377,9 @@ impl Persistent {
         };
         if self.asks_first && !challenge.permitted {
             challenge.stage = Stage::Waiting;
-            let again = self.desk.config.times.defend_interval / 2;
-            challenge.ready_until = Some(self.desk.now + again);
-            self.desk.tell(Event::ready(challenge.noted));
+            let again = self.dispatch.config.times.defend_interval / 2;
+            challenge.ready_until = Some(self.dispatch.now + again);
+            self.dispatch.tell(Event::ready(challenge.noted));
             return;
         }
         challenge.stage = Stage::Looking;
@@ -390,7 +390,9 @@ impl Persistent {
             return;
         }
         challenge.takes += 1;
-        let path = self.paths.for_change(key, |path| !self.desk.is_busy(path));
+        let path = self
+            .paths
+            .for_change(key, |path| !self.dispatch.is_busy(path));
         let Some(path) = path else {
             self.stumble_for("no registered path is free");
             return;
@@ -400,7 +402,7 @@ impl Persistent {
         self.may_hold = Some(key);
         self.kind = kind;
         let victim = noted.and_then(|held| held.key);
-        self.desk.tell(Event::Taking {
+        self.dispatch.tell(Event::Taking {
             victim,
             handed_over,
         });
@@ -428,8 +430,8 @@ impl Persistent {
         match answer {
             Answer::Done(_) => {
                 let handed_over = challenge.parked_at.is_some();
-                let earlier_until = challenge.earlier_owner_until(self.desk.now);
-                self.desk.tell(Event::Taken);
+                let earlier_until = challenge.earlier_owner_until(self.dispatch.now);
+                self.dispatch.tell(Event::Taken);
                 self.win(key, How::of(verb));
                 self.win_after(earlier_until, handed_over);
             }
@@ -462,7 +464,7 @@ impl Persistent {
         let defender = held.filter(|_| held == noted).and_then(|held| held.key);
         let duplicate = defender.filter(|key| self.owner_of(*key) == KeyOwner::OwnNode);
         match duplicate {
-            Some(key) if self.desk.stands(Guard::DuplicateNodeRefused) => {
+            Some(key) if self.dispatch.stands(Guard::DuplicateNodeRefused) => {
                 self.refuse(Refused::DuplicateNode { key });
             }
             // It removed the key before it parked: it defends no more, and there is nothing to wait for.
@@ -475,12 +477,12 @@ impl Persistent {
 
     /// Nobody defends: who waits registers again at once, and out of its turn.
     fn register_for_the_parked(&mut self, held: Option<Reservation>) {
-        let now = self.desk.now;
-        if !self.desk.config.policy.wait {
+        let now = self.dispatch.now;
+        if !self.dispatch.config.policy.wait {
             self.lost_until(held, now);
             return;
         }
-        self.desk.tell(Event::Lost {
+        self.dispatch.tell(Event::Lost {
             holder: held,
             again_at: Some(now),
         });
@@ -496,36 +498,36 @@ impl Persistent {
     /// the holder's to remove, and not the end of every waiting contender.
     pub(super) fn waits_behind(&self, held: Option<Reservation>) -> bool {
         let holder = held.and_then(|held| held.key);
-        self.desk.config.policy.wait
+        self.dispatch.config.policy.wait
             && holder.is_some_and(|key| self.owner_of(key) != KeyOwner::Foreign)
     }
 
     /// The race was lost. A loser starts over one wait after its REGISTER, and in the nodes' order.
     pub(super) fn lost(&mut self, holder: Option<Reservation>, registered_at: Option<Instant>) {
-        let registered_at = registered_at.unwrap_or(self.desk.now);
+        let registered_at = registered_at.unwrap_or(self.dispatch.now);
         self.lost_until(
             holder,
-            registered_at + self.desk.config.times.challenge_wait,
+            registered_at + self.dispatch.config.times.challenge_wait,
         );
     }
 
     /// As [`Self::lost`], to start over at this time at the earliest.
     fn lost_until(&mut self, holder: Option<Reservation>, earliest: Instant) {
-        let now = self.desk.now;
-        if !self.desk.config.policy.wait {
-            self.desk.tell(Event::Lost {
+        let now = self.dispatch.now;
+        if !self.dispatch.config.policy.wait {
+            self.dispatch.tell(Event::Lost {
                 holder,
                 again_at: None,
             });
             self.leave(After::Stop(Stopped::NotTaken { holder }));
             return;
         }
-        let until = if self.desk.stands(Guard::LosersTakeTurns) {
-            earliest.max(now) + self.desk.config.own_turn()
+        let until = if self.dispatch.stands(Guard::LosersTakeTurns) {
+            earliest.max(now) + self.dispatch.config.own_turn()
         } else {
             now
         };
-        self.desk.tell(Event::Lost {
+        self.dispatch.tell(Event::Lost {
             holder,
             again_at: Some(until),
         });

@@ -155,8 +155,8 @@ impl Persistent {
             return;
         };
         let key = owning.key;
-        let looks_again = self.desk.stands(Guard::SettledWinIsLookedAt)
-            && owning.tenure.has_settled_unheld(&self.desk);
+        let looks_again = self.dispatch.stands(Guard::SettledWinIsLookedAt)
+            && owning.tenure.has_settled_unheld(&self.dispatch);
         if looks_again && self.free_path().is_some() {
             self.win_by_settling(key);
             return;
@@ -165,13 +165,13 @@ impl Persistent {
             return;
         };
         if !looks_again {
-            owning.tenure.settle(&mut self.desk, Some(key));
+            owning.tenure.settle(&mut self.dispatch, Some(key));
         }
-        if owning.tenure.round_is_due(&mut self.desk) {
+        if owning.tenure.round_is_due(&mut self.dispatch) {
             if owning.round.take().is_some() {
                 self.round_failed("not finished before the next round");
             }
-            if Tenure::may_defend(&self.desk, fed_at) {
+            if Tenure::may_defend(&self.dispatch, fed_at) {
                 self.start_round();
             } else {
                 self.round_failed("not fed: whoever is served has gone silent");
@@ -185,12 +185,12 @@ impl Persistent {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        if self.desk.now >= owning.tenure.next_round_at() {
+        if self.dispatch.now >= owning.tenure.next_round_at() {
             return;
         }
         if owning.round.is_some() {
             owning.again = true;
-        } else if Tenure::may_defend(&self.desk, fed_at) {
+        } else if Tenure::may_defend(&self.dispatch, fed_at) {
             self.start_round();
         }
     }
@@ -198,7 +198,7 @@ impl Persistent {
     fn start_round(&mut self) {
         self.paths.count_down_to_retry();
         let reads_left = READS_MAX;
-        let found_at = self.desk.now;
+        let found_at = self.dispatch.now;
         if let Phase::Owning(owning) = &mut self.phase {
             owning.again = false;
             owning.round = Some(Round {
@@ -233,8 +233,8 @@ impl Persistent {
         }
         round.reads_left -= 1;
         for path in paths {
-            if !self.desk.is_busy(path) {
-                let id = self.desk.perform(path, Verb::ReadState);
+            if !self.dispatch.is_busy(path) {
+                let id = self.dispatch.perform(path, Verb::ReadState);
                 round.reads.insert(path, id);
             }
         }
@@ -249,8 +249,8 @@ impl Persistent {
             return;
         };
         owning.round = None;
-        let age = owning.tenure.age(&self.desk);
-        self.desk.tell(Event::RoundFailed {
+        let age = owning.tenure.age(&self.dispatch);
+        self.dispatch.tell(Event::RoundFailed {
             why: why.into(),
             age,
         });
@@ -271,7 +271,7 @@ impl Persistent {
         if let Phase::Owning(owning) = &self.phase
             && owning.again
             && owning.round.is_none()
-            && Tenure::may_defend(&self.desk, fed_at)
+            && Tenure::may_defend(&self.dispatch, fed_at)
         {
             self.start_round();
         }
@@ -355,14 +355,14 @@ impl Persistent {
             }
             Verdict::NoHolder => self.change(path, Verb::Reserve { key, kind }),
             Verdict::OtherHolder(held) => {
-                if self.desk.stands(Guard::OtherHolderDeposes) {
+                if self.dispatch.stands(Guard::OtherHolderDeposes) {
                     self.depose(Some(held));
                 } else {
                     self.round_failed("another holds");
                 }
             }
             Verdict::KeyGone(held) => {
-                if self.desk.stands(Guard::KeyGoneDeposes) {
+                if self.dispatch.stands(Guard::KeyGoneDeposes) {
                     let tenure = owning.tenure.clone();
                     self.key_gone(held, tenure);
                 } else {
@@ -373,19 +373,19 @@ impl Persistent {
     }
 
     fn clean_round(&mut self, sent_at: Instant) {
-        if is_stale(&self.desk, sent_at) {
+        if is_stale(&self.dispatch, sent_at) {
             self.round_failed("the reply is older than the self-stop age");
             return;
         }
-        let now = self.desk.now;
+        let now = self.dispatch.now;
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
         owning.round = None;
-        owning.tenure.prove(&mut self.desk, sent_at, now);
+        owning.tenure.prove(&mut self.dispatch, sent_at, now);
         self.attentions = Attentions::default();
         let proves_for_paths = self.path_came_at.is_none_or(|at| sent_at >= at)
-            || !self.desk.stands(Guard::JoinFollowsACleanRound);
+            || !self.dispatch.stands(Guard::JoinFollowsACleanRound);
         if proves_for_paths {
             self.join_paths();
         }
@@ -400,7 +400,7 @@ impl Persistent {
         let Some(round) = &mut owning.round else {
             return;
         };
-        round.change = Some(self.desk.perform(path, verb));
+        round.change = Some(self.dispatch.perform(path, verb));
     }
 
     fn remove_next(&mut self, path: PathId) {
@@ -423,7 +423,7 @@ impl Persistent {
                     abort: false,
                 },
             ),
-            None if self.desk.stands(Guard::SweepIsReadBack) => self.read_on_all_paths(),
+            None if self.dispatch.stands(Guard::SweepIsReadBack) => self.read_on_all_paths(),
             None => self.clean_round(found_at),
         }
     }
@@ -439,9 +439,9 @@ impl Persistent {
             ) => self.removed(path, *victim),
             (Verb::Reserve { .. }, Answer::Done(_)) => {
                 // Nobody was kept out since the last clean round.
-                let age = self.tenure().map(|tenure| tenure.age(&self.desk));
+                let age = self.tenure().map(|tenure| tenure.age(&self.dispatch));
                 if let Some(at_most) = age {
-                    self.desk.tell(Event::Exposed { at_most });
+                    self.dispatch.tell(Event::Exposed { at_most });
                 }
                 self.read_on_all_paths();
             }
@@ -481,7 +481,7 @@ impl Persistent {
 
     /// Tells when the round has more keys to remove than the times cover.
     fn tell_crowded(&mut self) {
-        let covered = self.desk.config.times.removable_keys;
+        let covered = self.dispatch.config.times.removable_keys;
         let Phase::Owning(Owning {
             round: Some(round), ..
         }) = &mut self.phase
@@ -492,13 +492,13 @@ impl Persistent {
         let keys = round.removed.saturating_add(found);
         if keys > covered && !round.crowded {
             round.crowded = true;
-            self.desk.tell(Event::Crowded { keys, covered });
+            self.dispatch.tell(Event::Crowded { keys, covered });
         }
     }
 
     /// Three foreign registrations within a minute: somebody is fighting over this disk.
     pub(super) fn count_foreign(&mut self, registration: Registration) {
-        let now = self.desk.now;
+        let now = self.dispatch.now;
         self.foreign_removed.push_back(now);
         if self.foreign_removed.len() > CONTESTED {
             self.foreign_removed.pop_front();
@@ -507,7 +507,7 @@ impl Persistent {
         let within = now.saturating_since(oldest) <= CONTESTED_WITHIN;
         if self.foreign_removed.len() == CONTESTED && within {
             self.foreign_removed.clear();
-            self.desk.tell(Event::Contested { registration });
+            self.dispatch.tell(Event::Contested { registration });
         }
     }
 
@@ -517,15 +517,15 @@ impl Persistent {
     /// next clean round asks.
     fn look_at_aptpl(&mut self, path: PathId, generation: u32) {
         let demanded = self.demands_aptpl(Guard::AptplKeptOn);
-        let bound = self.desk.config.times.command_bound;
+        let bound = self.dispatch.config.times.command_bound;
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
         let Owning { aptpl, tenure, .. } = owning;
-        let in_time = self.desk.now + bound <= tenure.next_round_at();
+        let in_time = self.dispatch.now + bound <= tenure.next_round_at();
         let wanted = demanded && aptpl.on_at != Some(generation) && aptpl.off < APTPL_TRIES_MAX;
-        if wanted && in_time && aptpl.out.is_none() && !self.desk.is_busy(path) {
-            let id = self.desk.perform(path, Verb::ReadCapabilities);
+        if wanted && in_time && aptpl.out.is_none() && !self.dispatch.is_busy(path) {
+            let id = self.dispatch.perform(path, Verb::ReadCapabilities);
             aptpl.out = Some((id, generation));
         }
     }
@@ -548,13 +548,13 @@ impl Persistent {
             owning.aptpl.off = told_off + 1;
         }
         if active == (told_off > 0) {
-            self.desk.tell(Event::Aptpl { active });
+            self.dispatch.tell(Event::Aptpl { active });
         }
-        if active || self.desk.is_busy(path) || self.paths.registered(path) != Some(key) {
+        if active || self.dispatch.is_busy(path) || self.paths.registered(path) != Some(key) {
             return;
         }
         let verb = self.say_again(key);
-        let id = self.desk.perform(path, verb);
+        let id = self.dispatch.perform(path, verb);
         if let Phase::Owning(owning) = &mut self.phase {
             owning.aptpl.out = Some((id, generation));
         }
@@ -574,13 +574,13 @@ impl Persistent {
         }
         let key = owning.key;
         let lacking = self.paths.lacking(key).into_iter();
-        let mut free = lacking.filter(|path| !self.desk.is_busy(*path));
+        let mut free = lacking.filter(|path| !self.dispatch.is_busy(*path));
         let Some(path) = free.next() else {
             return;
         };
         if self.capabilities.host_registration {
             self.paths.accept_term_key(path, key);
-            self.desk.tell(Event::Path { path, usable: true });
+            self.dispatch.tell(Event::Path { path, usable: true });
             return;
         }
         let had_key = self.paths.may_have(path, key);
@@ -593,7 +593,7 @@ impl Persistent {
         };
         self.paths.will_send(path, &verb);
         self.key_sent += u32::from(!asks);
-        let id = self.desk.perform(path, verb);
+        let id = self.dispatch.perform(path, verb);
         owning.join = Some(Join {
             path,
             id,
@@ -638,15 +638,15 @@ impl Persistent {
                     self.paths.set_shares(path, true);
                     self.paths.accept_term_key(path, key);
                 }
-                self.desk.tell(Event::Registered { path, key });
-                self.desk.tell(Event::Path { path, usable: true });
+                self.dispatch.tell(Event::Registered { path, key });
+                self.dispatch.tell(Event::Path { path, usable: true });
             }
             // It may have had the term's key, and has nothing else, nor is it without a registration: it has it still.
             Answer::Conflict { .. }
                 if had_key && self.paths.next_to_join(path, key, &further).is_none() =>
             {
                 self.paths.accept_term_key(path, key);
-                self.desk.tell(Event::Path { path, usable: true });
+                self.dispatch.tell(Event::Path { path, usable: true });
             }
             Answer::Conflict { .. } | Answer::Attention(_) => {}
             // The key may take effect late. It is not sent on this path again.

@@ -114,7 +114,7 @@ impl Leaving {
 impl Persistent {
     pub(super) fn leave(&mut self, after: After) {
         let keys = self.paths.own_keys();
-        let stay = after.is_lost_race() && !self.desk.stands(Guard::LoserUnregisters);
+        let stay = after.is_lost_race() && !self.dispatch.stands(Guard::LoserUnregisters);
         let nothing = keys.is_empty() || stay;
         let term = self
             .tenure()
@@ -152,11 +152,11 @@ impl Persistent {
         let registered = state.registrations.iter().any(|one| own(&one.key));
         match state.reservation {
             Some(held) if held.key.as_ref().is_some_and(own) => {}
-            None if registered || lost_power => self.desk.tell(Event::Exposed {
-                at_most: term.age(&self.desk),
+            None if registered || lost_power => self.dispatch.tell(Event::Exposed {
+                at_most: term.age(&self.dispatch),
             }),
             holder => {
-                if self.desk.stands(Guard::ReleaseIsProved) {
+                if self.dispatch.stands(Guard::ReleaseIsProved) {
                     leaving.after = After::Stop(Stopped::Deposed { holder });
                 }
             }
@@ -204,7 +204,7 @@ impl Persistent {
             return;
         }
         let registered = self.paths.registered_with(key);
-        let free = |path: &PathId| !self.desk.is_busy(*path);
+        let free = |path: &PathId| !self.dispatch.is_busy(*path);
         let next = registered
             .iter()
             .copied()
@@ -232,7 +232,7 @@ impl Persistent {
     /// the death of its holder, until somebody challenges; and whoever waits lets two waits pass, in which it sweeps nobody
     /// away.
     fn stay_holder(&mut self) {
-        let wait = self.desk.config.times.challenge_wait;
+        let wait = self.dispatch.config.times.challenge_wait;
         if let Phase::Leaving(leaving) = &mut self.phase {
             match &mut leaving.after {
                 After::Rest(until) => *until = *until + wait * 2,
@@ -252,8 +252,8 @@ impl Persistent {
             return;
         };
         let paths = self.paths.usable().into_iter();
-        let mut open =
-            paths.filter(|path| !leaving.unregistered.contains(path) && !self.desk.is_busy(*path));
+        let mut open = paths
+            .filter(|path| !leaving.unregistered.contains(path) && !self.dispatch.is_busy(*path));
         let Some(path) = open.next() else {
             self.left(false);
             return;
@@ -284,7 +284,7 @@ impl Persistent {
             return;
         };
         let again = matches!(answer, Answer::Conflict { .. } | Answer::Attention(_));
-        if self.desk.stands(Guard::UnsettledLeaveIsNoWin) {
+        if self.dispatch.stands(Guard::UnsettledLeaveIsNoWin) {
             leaving.unsettled |= matches!(answer, Answer::OutcomeUnknown(_));
         }
         if matches!(verb, Verb::Register { .. }) && !again {

@@ -38,7 +38,7 @@ mod removals;
 mod verdict;
 mod win;
 
-use super::desk::{Desk, Errand, NORMAL_NOW, normal, trouble};
+use super::dispatch::{Dispatch, Errand, NORMAL_NOW, normal, trouble};
 use super::guards::Guard;
 use super::keys::{KeyOwner, Serials};
 use super::tenure::Tenure;
@@ -69,7 +69,7 @@ const NOT_READY: u8 = 2;
 /// The machine.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Persistent {
-    desk: Desk,
+    dispatch: Dispatch,
     serials: Serials,
     paths: Paths,
     /// The key that was sent last.
@@ -138,7 +138,7 @@ impl Persistent {
         Self {
             paths: Paths::new(config.paths),
             serials: Serials::that_say(config.is_reached),
-            desk: Desk::new(config),
+            dispatch: Dispatch::new(config),
             key: None,
             key_sent: 0,
             capabilities: Capabilities::default(),
@@ -162,14 +162,14 @@ impl Persistent {
     }
 
     pub(crate) fn handle(&mut self, now: Instant, input: Input) {
-        self.desk.now = self.desk.now.max(now);
+        self.dispatch.now = self.dispatch.now.max(now);
         if matches!(self.phase, Phase::Stopped(_)) || self.stop_when_over() {
             return;
         }
         match input {
             Input::Start { serials } => {
                 self.serials.refill(serials.0, serials.1);
-                self.fed_at = self.desk.now;
+                self.fed_at = self.dispatch.now;
                 if self.phase == Phase::Idle {
                     self.probe();
                 }
@@ -185,7 +185,7 @@ impl Persistent {
             } => self.on_answer(id, sent_at, exchange),
             Input::Mark { id, mark } => self.on_mark(id, mark),
             Input::Epoch { id, still_ours } => self.on_epoch(id, still_ours),
-            Input::Fed => self.fed_at = self.desk.now,
+            Input::Fed => self.fed_at = self.dispatch.now,
             Input::Tick => {}
             Input::Park => self.park(),
             Input::HandedOver => self.look_for_the_mark_now(),
@@ -197,7 +197,7 @@ impl Persistent {
         // Only a driver that has seen what is registered can tell which serials were used.
         let going = !matches!(self.phase, Phase::Idle | Phase::Stopped(_));
         if going && self.seen.is_some() && self.serials.should_ask() {
-            self.desk.push(Output::NeedSerials);
+            self.dispatch.push(Output::NeedSerials);
         }
     }
 
@@ -218,7 +218,7 @@ impl Persistent {
     }
 
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
-        self.desk.poll()
+        self.dispatch.poll()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -227,11 +227,11 @@ impl Persistent {
             Phase::Registering(registering) => registering
                 .retake
                 .as_ref()
-                .map(|tenure| tenure.end(&self.desk)),
+                .map(|tenure| tenure.end(&self.dispatch)),
             Phase::Challenge(_) if self.in_line => None,
             Phase::Challenge(challenge) => challenge.next_deadline(),
-            Phase::Win(win) => win.retake().map(|tenure| tenure.end(&self.desk)),
-            Phase::Owning(owning) => Some(owning.tenure.next_deadline(&self.desk)),
+            Phase::Win(win) => win.retake().map(|tenure| tenure.end(&self.dispatch)),
+            Phase::Owning(owning) => Some(owning.tenure.next_deadline(&self.dispatch)),
             Phase::Resting { until } => Some(*until),
         };
         phase.into_iter().chain(self.errand.retry_at).min()
@@ -275,14 +275,14 @@ impl Persistent {
     }
 
     pub(crate) fn set_guards(&mut self, guards: Guards) {
-        self.desk.config.guards = guards;
+        self.dispatch.config.guards = guards;
     }
 
     /// See [`super::Arbitration::normalized`].
     pub(crate) fn normalized(&self) -> (Self, Vec<(CommandId, CommandId)>) {
         let mut machine = self.clone();
-        let now = machine.desk.now;
-        let renamed = machine.desk.normalize();
+        let now = machine.dispatch.now;
+        let renamed = machine.dispatch.normalize();
         let rename = |id: CommandId| {
             let pair = renamed.iter().find(|(old, _)| *old == id);
             pair.map(|(_, new)| *new)
@@ -313,7 +313,7 @@ impl Persistent {
             let own = |registration: &&Registration| Some(registration.key) == self.key;
             state.registrations.iter().filter(own).count()
         });
-        let several = self.desk.config.paths > 1 || nexuses > 1;
+        let several = self.dispatch.config.paths > 1 || nexuses > 1;
         if several && !self.capabilities.host_registration {
             ReservationType::WriteExclusiveRegistrantsOnly
         } else {
@@ -322,7 +322,7 @@ impl Persistent {
     }
 
     fn owner_of(&self, key: Key) -> KeyOwner {
-        KeyOwner::of(key, self.desk.config.cluster, self.desk.config.node)
+        KeyOwner::of(key, self.dispatch.config.cluster, self.dispatch.config.node)
     }
 
     /// Has a nexus this node's key that was not given it by this node? Told, if so.
@@ -330,7 +330,7 @@ impl Persistent {
         let can = &self.capabilities;
         if can.host_registration
             || can.registers_several
-            || !self.desk.stands(Guard::KeySentNoFurther)
+            || !self.dispatch.stands(Guard::KeySentNoFurther)
         {
             return false;
         }
@@ -338,19 +338,19 @@ impl Persistent {
         let sent = self.key_sent;
         let shared = Some(key) == self.key && nexuses > sent;
         if shared {
-            self.desk.tell(Event::KeyShared { key, nexuses, sent });
+            self.dispatch.tell(Event::KeyShared { key, nexuses, sent });
         }
         shared
     }
 
     /// Must PTPL_A be 1?
     fn demands_aptpl(&self, guard: Guard) -> bool {
-        !self.desk.config.policy.accept_no_aptpl && self.desk.stands(guard)
+        !self.dispatch.config.policy.accept_no_aptpl && self.dispatch.stands(guard)
     }
 
     /// Is a reservation under this key of this node's own doing?
     fn has_earned(&self, key: Key) -> bool {
-        self.may_hold == Some(key) || !self.desk.stands(Guard::HoldingIsEarned)
+        self.may_hold == Some(key) || !self.dispatch.stands(Guard::HoldingIsEarned)
     }
 
     fn foreign_in(&self, state: &PersistentState) -> Vec<Registration> {
@@ -385,16 +385,16 @@ impl Persistent {
         let Some(tenure) = self.tenure() else {
             return false;
         };
-        if !tenure.is_over(&self.desk) {
+        if !tenure.is_over(&self.dispatch) {
             return false;
         }
-        let age = tenure.age(&self.desk);
+        let age = tenure.age(&self.dispatch);
         self.stop(Stopped::SelfStop { age });
         true
     }
 
     fn run_timers(&mut self) {
-        let now = self.desk.now;
+        let now = self.dispatch.now;
         if self.errand.retry_at.is_some_and(|at| now >= at) {
             self.errand.retry_at = None;
             self.resume();
@@ -416,11 +416,11 @@ impl Persistent {
     // --------------------------------------------------------------- answers
 
     fn on_answer(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
-        let Some(sent) = self.desk.take_back(id) else {
+        let Some(sent) = self.dispatch.take_back(id) else {
             return;
         };
         // The driver's word for when it left is taken within what can be true.
-        let sent_at = sent_at.max(sent.sent_at).min(self.desk.now);
+        let sent_at = sent_at.max(sent.sent_at).min(self.dispatch.now);
         for attention in exchange.attentions {
             self.note_attention(sent.path, attention);
         }
@@ -543,12 +543,12 @@ impl Persistent {
             | AttentionKind::RegistrationsPreempted => self.attentions.preempted = true,
             AttentionKind::NexusLoss | AttentionKind::CommandsCleared | AttentionKind::Other => {}
         }
-        self.desk.tell(Event::Attention { path, attention });
+        self.dispatch.tell(Event::Attention { path, attention });
     }
 
     fn tell_trouble(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
         if let Some(why) = trouble(answer) {
-            self.desk.tell(Event::Trouble {
+            self.dispatch.tell(Event::Trouble {
                 path,
                 verb: verb.name(),
                 why,
@@ -562,7 +562,7 @@ impl Persistent {
     fn ask(&mut self, path: PathId, verb: Verb) {
         self.paths.will_send(path, &verb);
         self.errand.retry_at = None;
-        self.errand.awaited = Some(self.desk.perform(path, verb));
+        self.errand.awaited = Some(self.dispatch.perform(path, verb));
     }
 
     /// Reads the state on a path that is free, registered if there is one.
@@ -578,7 +578,7 @@ impl Persistent {
     }
 
     fn free_path(&self) -> Option<PathId> {
-        self.paths.best(|path| !self.desk.is_busy(path))
+        self.paths.best(|path| !self.dispatch.is_busy(path))
     }
 
     /// A command came to no definite end: the phase is taken up again a little later, with a read.
@@ -593,7 +593,8 @@ impl Persistent {
         if self.errand.stumbles >= STUMBLES_MAX && !retaking {
             self.give_up(why);
         } else {
-            self.errand.retry_at = Some(self.desk.now + self.desk.config.times.defend_interval / 2);
+            self.errand.retry_at =
+                Some(self.dispatch.now + self.dispatch.config.times.defend_interval / 2);
         }
     }
 
@@ -616,11 +617,11 @@ impl Persistent {
             self.left(false);
             return;
         }
-        if self.desk.config.policy.wait {
+        if self.dispatch.config.policy.wait {
             // A whole round, so that a disk that fails at once is not asked all the time.
-            let times = &self.desk.config.times;
-            let until = self.desk.now + times.defend_interval + self.desk.config.own_turn();
-            self.desk.tell(Event::Lost {
+            let times = &self.dispatch.config.times;
+            let until = self.dispatch.now + times.defend_interval + self.dispatch.config.own_turn();
+            self.dispatch.tell(Event::Lost {
                 holder: None,
                 again_at: Some(until),
             });
@@ -652,7 +653,7 @@ impl Persistent {
     fn stop(&mut self, stopped: Stopped) {
         self.errand = Errand::default();
         self.phase = Phase::Stopped(stopped.clone());
-        self.desk.tell(Event::Stopped(stopped));
+        self.dispatch.tell(Event::Stopped(stopped));
     }
 
     fn depose(&mut self, holder: Option<Reservation>) {
@@ -695,13 +696,13 @@ impl Persistent {
 
     fn on_path_changed(&mut self, path: PathId, usable: bool) {
         if usable {
-            self.path_came_at = Some(self.desk.now);
+            self.path_came_at = Some(self.dispatch.now);
         }
         if self.paths.set_up(path, usable) {
             // A path that came back is usable only when it has joined.
             let told = usable && matches!(self.phase, Phase::Owning(_));
             if !told {
-                self.desk.tell(Event::Path { path, usable });
+                self.dispatch.tell(Event::Path { path, usable });
             }
         }
     }

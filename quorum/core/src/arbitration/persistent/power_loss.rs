@@ -37,9 +37,9 @@ impl Persistent {
     /// The owner's key is gone.
     pub(super) fn key_gone(&mut self, held: Option<Reservation>, tenure: Tenure) {
         let lost_power =
-            self.attentions.reset || !self.desk.stands(Guard::RetakeNeedsResetAttention);
+            self.attentions.reset || !self.dispatch.stands(Guard::RetakeNeedsResetAttention);
         let preempted =
-            self.attentions.preempted && self.desk.stands(Guard::RetakeNeverAfterPreempt);
+            self.attentions.preempted && self.dispatch.stands(Guard::RetakeNeverAfterPreempt);
         if held.is_some() || !lost_power || preempted {
             self.depose(held);
             return;
@@ -56,7 +56,10 @@ impl Persistent {
             epoch: Epoch::Unread,
         };
         self.phase = Phase::Win(Win::retaking(key, retake));
-        match self.paths.for_change(key, |path| !self.desk.is_busy(path)) {
+        match self
+            .paths
+            .for_change(key, |path| !self.dispatch.is_busy(path))
+        {
             Some(path) => self.reserve_on(path),
             None => self.stumble_for("no path is free"),
         }
@@ -73,7 +76,7 @@ impl Persistent {
 
     /// Asks for the epoch, once, before a re-taken disk counts as ours. False when there is nothing to ask.
     pub(super) fn ask_epoch(&mut self) -> bool {
-        let has_log = self.desk.config.policy.has_log;
+        let has_log = self.dispatch.config.policy.has_log;
         let Phase::Win(win) = &mut self.phase else {
             return false;
         };
@@ -83,7 +86,7 @@ impl Persistent {
         match retake.epoch {
             Epoch::Unread if has_log => {
                 retake.epoch = Epoch::Asked;
-                self.desk.question(|id| Output::ReadEpoch { id });
+                self.dispatch.question(|id| Output::ReadEpoch { id });
                 true
             }
             Epoch::Unread | Epoch::Ours => false,
@@ -92,8 +95,8 @@ impl Persistent {
     }
 
     pub(super) fn on_epoch(&mut self, id: CommandId, still_ours: bool) {
-        let strict = self.desk.stands(Guard::RetakeNeedsOwnEpoch);
-        let answered = self.desk.is_answered(id);
+        let strict = self.dispatch.stands(Guard::RetakeNeedsOwnEpoch);
+        let answered = self.dispatch.is_answered(id);
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
@@ -123,14 +126,14 @@ impl Persistent {
     ) -> Tenure {
         let mut tenure = retake.tenure;
         if settle_only {
-            tenure.settle_anew(&self.desk);
+            tenure.settle_anew(&self.dispatch);
         }
-        self.desk.tell(Event::Exposed {
-            at_most: tenure.age(&self.desk),
+        self.dispatch.tell(Event::Exposed {
+            at_most: tenure.age(&self.dispatch),
         });
-        self.desk.tell(Event::Retaken { key });
-        let now = self.desk.now;
-        tenure.prove(&mut self.desk, sent_at, now);
+        self.dispatch.tell(Event::Retaken { key });
+        let now = self.dispatch.now;
+        tenure.prove(&mut self.dispatch, sent_at, now);
         tenure
     }
 }

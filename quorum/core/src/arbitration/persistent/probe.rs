@@ -25,7 +25,7 @@ impl Persistent {
     pub(super) fn probe_state(&mut self, state: &PersistentState) {
         if !self.described {
             self.described = true;
-            self.desk.tell(Event::Found {
+            self.dispatch.tell(Event::Found {
                 reservation: state.reservation,
                 registrations: state.registrations.clone(),
             });
@@ -44,8 +44,8 @@ impl Persistent {
             held.key
                 .is_none_or(|key| self.owner_of(key) != KeyOwner::OwnNode)
         });
-        let no_preempt = self.desk.config.policy.no_preempt;
-        if no_preempt && by_other && self.desk.stands(Guard::NoPreemptLeavesTheHolder) {
+        let no_preempt = self.dispatch.config.policy.no_preempt;
+        if no_preempt && by_other && self.dispatch.stands(Guard::NoPreemptLeavesTheHolder) {
             self.lost(state.reservation, None);
             return;
         }
@@ -55,7 +55,7 @@ impl Persistent {
             .iter()
             .any(|one| self.owner_of(one.key) != KeyOwner::OwnNode);
         if self.in_line && state.reservation.is_some() && !by_other && others {
-            let until = self.desk.now + self.desk.config.times.challenge_wait;
+            let until = self.dispatch.now + self.dispatch.config.times.challenge_wait;
             self.phase = Phase::Resting { until };
             return;
         }
@@ -63,10 +63,10 @@ impl Persistent {
     }
 
     fn refusal(&self, state: &PersistentState) -> Option<Refused> {
-        let policy = self.desk.config.policy;
+        let policy = self.dispatch.config.policy;
         let foreign = self.foreign_in(state);
         let refuse_foreign =
-            !policy.evict_foreign && self.desk.stands(Guard::ForeignRefusedAtFirstLook);
+            !policy.evict_foreign && self.dispatch.stands(Guard::ForeignRefusedAtFirstLook);
         if !foreign.is_empty() && refuse_foreign {
             return Some(Refused::Foreign {
                 registrations: foreign,
@@ -86,7 +86,7 @@ impl Persistent {
             ));
         }
         let persists = can.aptpl_capable != Support::No || policy.accept_no_aptpl;
-        if !persists && self.desk.stands(Guard::AptplCapable) {
+        if !persists && self.dispatch.stands(Guard::AptplCapable) {
             return Some(Refused::NoAptpl);
         }
         None
@@ -94,7 +94,7 @@ impl Persistent {
 
     /// Is the old owner preempted with PREEMPT AND ABORT?
     pub(super) fn uses_abort(&self) -> bool {
-        let policy = self.desk.config.policy;
+        let policy = self.dispatch.config.policy;
         !policy.no_abort
             && self.capabilities.preempt_and_abort != Support::No
             && !self.abort_refused

@@ -135,15 +135,18 @@ impl Persistent {
     }
 
     fn fresh_key(&mut self) -> Option<Key> {
-        if !self.desk.stands(Guard::FreshKeyForEachRegister) && self.key.is_some() {
+        if !self.dispatch.stands(Guard::FreshKeyForEachRegister) && self.key.is_some() {
             return self.key;
         }
         let seen = self
             .seen
             .as_ref()
-            .filter(|_| self.desk.stands(Guard::KeyUnlikeThoseSeen));
-        self.serials
-            .take(self.desk.config.cluster, self.desk.config.node, seen)
+            .filter(|_| self.dispatch.stands(Guard::KeyUnlikeThoseSeen));
+        self.serials.take(
+            self.dispatch.config.cluster,
+            self.dispatch.config.node,
+            seen,
+        )
     }
 
     fn register_next_path(&mut self) {
@@ -166,14 +169,14 @@ impl Persistent {
             self.all_refused(path);
             return;
         };
-        if self.desk.is_busy(path) {
+        if self.dispatch.is_busy(path) {
             self.stumble_for("the path is busy");
             return;
         }
         registering.sent.extend(registering.key);
         self.key_sent += 1;
         let new = registering.key;
-        let verb = if self.desk.stands(Guard::ExistingKeyIsNamed) {
+        let verb = if self.dispatch.stands(Guard::ExistingKeyIsNamed) {
             Verb::Register {
                 existing,
                 new,
@@ -195,7 +198,7 @@ impl Persistent {
             return false;
         };
         let given = !self.paths.registered_with(key).is_empty();
-        if !given || registering.asked.contains(&path) || self.desk.is_busy(path) {
+        if !given || registering.asked.contains(&path) || self.dispatch.is_busy(path) {
             return false;
         }
         registering.asked.push(path);
@@ -216,7 +219,7 @@ impl Persistent {
             Some(key) if shares => {
                 registering.todo.retain(|todo| *todo != path);
                 self.paths.accept_term_key(path, key);
-                self.desk.tell(Event::Registered { path, key });
+                self.dispatch.tell(Event::Registered { path, key });
                 self.next_or_all(sent_at);
             }
             // It is tried like any other path.
@@ -276,7 +279,7 @@ impl Persistent {
 
     /// Nothing of this is known to last: a waiting contender tries again.
     fn give_up_registering(&mut self, why: &str) {
-        if self.desk.config.policy.wait && self.tenure().is_none() {
+        if self.dispatch.config.policy.wait && self.tenure().is_none() {
             self.lost(None, None);
         } else {
             self.refuse(Refused::CannotRegister(why.into()));
@@ -301,7 +304,7 @@ impl Persistent {
         keys.filter(|key| match self.owner_of(*key) {
             KeyOwner::OwnNode => true,
             KeyOwner::Peer(_) => false,
-            KeyOwner::Foreign => self.desk.config.policy.evict_foreign,
+            KeyOwner::Foreign => self.dispatch.config.policy.evict_foreign,
         })
         .collect()
     }
@@ -314,7 +317,7 @@ impl Persistent {
         sent_at: Instant,
         answer: &Answer,
     ) {
-        let accept_no_aptpl = self.desk.config.policy.accept_no_aptpl;
+        let accept_no_aptpl = self.dispatch.config.policy.accept_no_aptpl;
         let asked = matches!(verb, Verb::Register { existing, new, .. } if existing == new);
         if asked && matches!(answer, Answer::Done(_) | Answer::Conflict { .. }) {
             self.has_shared(path, answer, sent_at);
@@ -335,7 +338,7 @@ impl Persistent {
                     registering.replaced = Some(*old);
                 }
                 if let Some(key) = registering.key {
-                    self.desk.tell(Event::Registered { path, key });
+                    self.dispatch.tell(Event::Registered { path, key });
                 }
                 self.next_or_all(sent_at);
             }
@@ -370,7 +373,7 @@ impl Persistent {
         let retake = registering.retake.take();
         let replaced = registering.replaced;
         // A disk that forgets may have been taken by the life before through a power loss, without a wait.
-        let persists = !self.desk.config.policy.accept_no_aptpl
+        let persists = !self.dispatch.config.policy.accept_no_aptpl
             || self.capabilities.aptpl_active == Support::Yes;
         self.may_hold = (registering.held && persists).then_some(key);
         self.errand.stumbles = 0;
@@ -379,10 +382,10 @@ impl Persistent {
         }
         for path in self.paths.newly_left_out(key) {
             let usable = false;
-            self.desk.tell(Event::Path { path, usable });
+            self.dispatch.tell(Event::Path { path, usable });
         }
-        let registered_at = if self.desk.stands(Guard::WaitFromGood) {
-            self.desk.now
+        let registered_at = if self.dispatch.stands(Guard::WaitFromGood) {
+            self.dispatch.now
         } else {
             sent_at
         };
@@ -391,7 +394,7 @@ impl Persistent {
             None => self.challenge(Challenge::new(
                 key,
                 registered_at,
-                self.desk.config.times.challenge_wait,
+                self.dispatch.config.times.challenge_wait,
                 replaced,
             )),
         }

@@ -164,10 +164,10 @@ impl Persistent {
         self.wins += 1;
         self.may_hold = Some(key);
         self.phase = Phase::Win(Win::new(key, how));
-        if self.desk.stands(Guard::FirstCleanRound) {
+        if self.dispatch.stands(Guard::FirstCleanRound) {
             self.read_state();
         } else {
-            self.begin_tenure(self.desk.now);
+            self.begin_tenure(self.dispatch.now);
         }
     }
 
@@ -236,7 +236,7 @@ impl Persistent {
     /// Held by this node alone. What is still due comes first, and is followed by another read.
     fn win_alone(&mut self, sent_at: Instant, generation: u32) {
         let check = self.win_demands_aptpl();
-        let barrier_first = self.desk.stands(Guard::BarrierBeforeHeld);
+        let barrier_first = self.dispatch.stands(Guard::BarrierBeforeHeld);
         let Phase::Win(win) = &self.phase else {
             return;
         };
@@ -246,7 +246,7 @@ impl Persistent {
                 self.read(Verb::ReadCapabilities);
             }
             Barrier::Due | Barrier::Done => {
-                if is_stale(&self.desk, sent_at) {
+                if is_stale(&self.dispatch, sent_at) {
                     self.stumble_for("the reply is older than the self-stop age");
                 } else if !self.ask_epoch() {
                     self.begin_tenure(sent_at);
@@ -279,7 +279,9 @@ impl Persistent {
     }
 
     fn switch_aptpl_on(&mut self, key: Key) {
-        let path = self.paths.for_change(key, |path| !self.desk.is_busy(path));
+        let path = self
+            .paths
+            .for_change(key, |path| !self.dispatch.is_busy(path));
         let Some(path) = path else {
             self.stumble_for("no registered path is free");
             return;
@@ -315,12 +317,12 @@ impl Persistent {
         let (earlier_until, handed_over) = (win.earlier_until, win.handed_over);
         self.attentions = Attentions::default();
         // Whoever is served hears of its disk only now.
-        self.fed_at = self.desk.now;
-        let now = self.desk.now;
+        self.fed_at = self.dispatch.now;
+        let now = self.dispatch.now;
         let tenure = match retake {
             Some(retake) => self.retaken(key, retake, sent_at, settle_only),
             None => {
-                let mut tenure = Tenure::begin(&mut self.desk, Some(key), sent_at, now, before);
+                let mut tenure = Tenure::begin(&mut self.dispatch, Some(key), sent_at, now, before);
                 tenure.succession = Succession {
                     earlier_owner_until: earlier_until.unwrap_or(now),
                     handed_over,
@@ -346,7 +348,9 @@ impl Persistent {
             self.read_state();
             return;
         };
-        let path = self.paths.for_change(key, |path| !self.desk.is_busy(path));
+        let path = self
+            .paths
+            .for_change(key, |path| !self.dispatch.is_busy(path));
         let Some(path) = path else {
             self.stumble_for("no registered path is free");
             return;
@@ -361,7 +365,7 @@ impl Persistent {
     }
 
     fn swept(&mut self, victim: Key) {
-        let barrier_due = self.desk.stands(Guard::BarrierAfterSweep);
+        let barrier_due = self.dispatch.stands(Guard::BarrierAfterSweep);
         let can_reset = self.capabilities.resets.lun != Support::No;
         let Phase::Win(win) = &mut self.phase else {
             return;
@@ -383,7 +387,7 @@ impl Persistent {
     pub(super) fn tell_removed(&mut self, removed: Vec<Registration>) {
         for registration in removed {
             let foreign = self.owner_of(registration.key) == KeyOwner::Foreign;
-            self.desk.tell(Event::Removed {
+            self.dispatch.tell(Event::Removed {
                 registration: registration.clone(),
                 foreign,
             });
@@ -432,7 +436,7 @@ impl Persistent {
         };
         win.barrier = Barrier::Done;
         win.settle_only = barrier == BarrierKind::SettleOnly;
-        self.desk.tell(Event::Barrier(barrier));
+        self.dispatch.tell(Event::Barrier(barrier));
         self.read_behind_barrier();
     }
 
@@ -456,7 +460,7 @@ impl Persistent {
             Answer::Done(_) => {
                 win.barrier = Barrier::Done;
                 win.settle_only = false;
-                self.desk.tell(Event::Barrier(BarrierKind::LunReset));
+                self.dispatch.tell(Event::Barrier(BarrierKind::LunReset));
                 self.read_behind_barrier();
             }
             Answer::Unsupported => self.no_reset(),
@@ -529,7 +533,7 @@ impl Persistent {
             abort: false,
         };
         match self.paths.registered(path) {
-            Some(_) if !self.desk.is_busy(path) => self.ask(path, verb),
+            Some(_) if !self.dispatch.is_busy(path) => self.ask(path, verb),
             Some(_) | None => self.stumble_for("the path that holds is not free"),
         }
     }

@@ -100,7 +100,7 @@ impl Contention {
 
 impl Spc2 {
     pub(super) fn contend(&mut self) {
-        let now = self.desk.now;
+        let now = self.dispatch.now;
         self.phase = Phase::Contention(Contention {
             stage: Stage::First,
             since: now,
@@ -148,9 +148,9 @@ impl Spc2 {
 
     fn probed_once(&mut self, answer: &Answer) {
         match answer {
-            Answer::Done(_) => self.begin_wait(self.desk.now),
-            Answer::Conflict { .. } if self.desk.config.policy.no_preempt => self.lost(),
-            Answer::Conflict { .. } if self.desk.now < self.patience.until => self.rest_on(),
+            Answer::Done(_) => self.begin_wait(self.dispatch.now),
+            Answer::Conflict { .. } if self.dispatch.config.policy.no_preempt => self.lost(),
+            Answer::Conflict { .. } if self.dispatch.now < self.patience.until => self.rest_on(),
             Answer::Conflict { .. } => self.reset(),
             Answer::Attention(_)
             | Answer::Refused(_)
@@ -174,7 +174,7 @@ impl Spc2 {
         };
         contention.stage = Stage::Resetting;
         contention.has_reset = true;
-        self.desk.tell(Event::ResetSent);
+        self.dispatch.tell(Event::ResetSent);
         self.ask(Verb::Reset {
             scope: ResetScope::Lun,
             escalate: false,
@@ -182,8 +182,8 @@ impl Spc2 {
     }
 
     fn was_reset(&mut self, answer: &Answer) {
-        let now = self.desk.now;
-        let drain = self.desk.stands(Guard::Spc2DrainsOwnAttention);
+        let now = self.dispatch.now;
+        let drain = self.dispatch.stands(Guard::Spc2DrainsOwnAttention);
         let Phase::Contention(contention) = &mut self.phase else {
             return;
         };
@@ -218,7 +218,7 @@ impl Spc2 {
         let unsure = contention.unsure_resets;
         match answer {
             Answer::Done(_) => {
-                self.begin_wait(self.desk.now);
+                self.begin_wait(self.dispatch.now);
                 if let Phase::Contention(contention) = &mut self.phase {
                     contention.polled_at = sent_at;
                 }
@@ -237,10 +237,10 @@ impl Spc2 {
     // ------------------------------------------------------------------ wait
 
     fn begin_wait(&mut self, since: Instant) {
-        let times = self.desk.config.times;
-        let at_once =
-            self.desk.config.policy.others_are_down || !self.desk.stands(Guard::Spc2ProbesFullWait);
-        let polls = self.desk.stands(Guard::Spc2PollsWhileWaiting);
+        let times = self.dispatch.config.times;
+        let at_once = self.dispatch.config.policy.others_are_down
+            || !self.dispatch.stands(Guard::Spc2ProbesFullWait);
+        let polls = self.dispatch.stands(Guard::Spc2PollsWhileWaiting);
         let Phase::Contention(contention) = &mut self.phase else {
             return;
         };
@@ -254,12 +254,12 @@ impl Spc2 {
         contention.stage = Stage::Waiting;
         contention.unsure_poll = false;
         contention.since = since;
-        contention.polled_at = self.desk.now;
+        contention.polled_at = self.dispatch.now;
         contention.poll_at = if polls { first_poll.min(until) } else { until };
         if at_once {
             self.reserve();
         } else {
-            self.desk.tell(Event::Waiting {
+            self.dispatch.tell(Event::Waiting {
                 holder: None,
                 until,
             });
@@ -270,7 +270,7 @@ impl Spc2 {
         let Phase::Contention(contention) = &mut self.phase else {
             return;
         };
-        if contention.stage != Stage::Waiting || self.desk.now < contention.poll_at {
+        if contention.stage != Stage::Waiting || self.dispatch.now < contention.poll_at {
             return;
         }
         contention.stage = Stage::Polling;
@@ -278,13 +278,13 @@ impl Spc2 {
     }
 
     fn polled(&mut self, sent_at: Instant, answer: &Answer, reset: Option<Attention>) {
-        let restarts = self.desk.stands(Guard::Spc2AttentionRestartsWait);
-        let loses = self.desk.stands(Guard::Spc2ConflictLoses);
+        let restarts = self.dispatch.stands(Guard::Spc2AttentionRestartsWait);
+        let loses = self.dispatch.stands(Guard::Spc2ConflictLoses);
         match (answer, reset) {
             (Answer::Conflict { .. }, _) if loses => self.lost(),
             (_, Some(attention)) if restarts => {
-                self.desk.tell(Event::WaitRestarted { attention });
-                self.begin_wait(self.desk.now);
+                self.dispatch.tell(Event::WaitRestarted { attention });
+                self.begin_wait(self.dispatch.now);
             }
             (Answer::Done(_) | Answer::Conflict { .. }, _) => self.polled_well(sent_at),
             (
@@ -304,17 +304,17 @@ impl Spc2 {
     }
 
     fn polled_well(&mut self, sent_at: Instant) {
-        let times = self.desk.config.times;
-        let gap_restarts = self.desk.stands(Guard::Spc2PollGapRestartsWait);
-        let unsure_restarts = self.desk.stands(Guard::Spc2UnsurePollRestartsWait);
-        let now = self.desk.now;
+        let times = self.dispatch.config.times;
+        let gap_restarts = self.dispatch.stands(Guard::Spc2PollGapRestartsWait);
+        let unsure_restarts = self.dispatch.stands(Guard::Spc2UnsurePollRestartsWait);
+        let now = self.dispatch.now;
         let Phase::Contention(contention) = &mut self.phase else {
             return;
         };
         // In a longer gap an owner may have reserved, and another may have reset it away, unseen.
         let gap = sent_at.saturating_since(contention.polled_at);
         if gap > times.defend_interval && gap_restarts {
-            self.desk.tell(Event::Late { by: gap });
+            self.dispatch.tell(Event::Late { by: gap });
             self.begin_wait(now);
             return;
         }
@@ -339,7 +339,7 @@ impl Spc2 {
             return;
         };
         contention.stage = Stage::Reserving;
-        self.desk.tell(Event::Taking {
+        self.dispatch.tell(Event::Taking {
             victim: None,
             handed_over: false,
         });
@@ -347,10 +347,10 @@ impl Spc2 {
     }
 
     fn reserved(&mut self, sent_at: Instant, answer: &Answer, met: &[Attention]) {
-        let once = self.desk.stands(Guard::Spc2ReserveOnce);
+        let once = self.dispatch.stands(Guard::Spc2ReserveOnce);
         match answer {
             Answer::Done(_) => {
-                self.desk.tell(Event::Taken);
+                self.dispatch.tell(Event::Taken);
                 self.phase = Phase::Win(Win::new(sent_at));
                 self.win_next();
             }
@@ -362,9 +362,9 @@ impl Spc2 {
             | Answer::OutcomeUnknown(_)
             | Answer::NotSent(_) => {
                 if let Some(attention) = met.last().copied() {
-                    self.desk.tell(Event::WaitRestarted { attention });
+                    self.dispatch.tell(Event::WaitRestarted { attention });
                 }
-                self.begin_wait(self.desk.now);
+                self.begin_wait(self.dispatch.now);
             }
         }
     }

@@ -78,19 +78,19 @@ impl Spc2 {
             return;
         };
         let mut due = false;
-        if self.desk.stands(Guard::Spc2OwnerNeedsARound) {
-            due = owning.tenure.settling_is_over(&self.desk) && !self.desk.is_busy(PATH);
+        if self.dispatch.stands(Guard::Spc2OwnerNeedsARound) {
+            due = owning.tenure.settling_is_over(&self.dispatch) && !self.dispatch.is_busy(PATH);
         } else {
-            owning.tenure.settle(&mut self.desk, None);
+            owning.tenure.settle(&mut self.dispatch, None);
         }
-        due |= owning.tenure.round_is_due(&mut self.desk);
+        due |= owning.tenure.round_is_due(&mut self.dispatch);
         if !due {
             return;
         }
         if owning.in_round {
             self.round_failed("not finished before the next round");
         }
-        if Tenure::may_defend(&self.desk, fed_at) {
+        if Tenure::may_defend(&self.dispatch, fed_at) {
             self.start_round();
         } else {
             self.round_failed("not fed: whoever is served has gone silent");
@@ -103,12 +103,12 @@ impl Spc2 {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        if self.desk.now >= owning.tenure.next_round_at() {
+        if self.dispatch.now >= owning.tenure.next_round_at() {
             return;
         }
         if owning.in_round {
             owning.again = true;
-        } else if Tenure::may_defend(&self.desk, fed_at) {
+        } else if Tenure::may_defend(&self.dispatch, fed_at) {
             self.start_round();
         }
     }
@@ -117,7 +117,7 @@ impl Spc2 {
     pub(super) fn expose(&mut self) {
         if let Phase::Owning(owning) = &mut self.phase {
             owning.exposed = true;
-            owning.met_at = Some(self.desk.now);
+            owning.met_at = Some(self.dispatch.now);
         }
     }
 
@@ -127,16 +127,16 @@ impl Spc2 {
             return;
         };
         if owning.exposed || matches!(stopped, Stopped::Deposed { .. }) {
-            let at_most = owning.tenure.age(&self.desk);
-            self.desk.tell(Event::Exposed { at_most });
+            let at_most = owning.tenure.age(&self.dispatch);
+            self.dispatch.tell(Event::Exposed { at_most });
         }
     }
 
     /// The kernel tells of a reset, whoever's command has met its attention.
     pub(super) fn heard_of_reset(&mut self) {
-        let now = self.desk.now;
-        let soon = self.desk.config.times.defend_interval;
-        let may_defend = Tenure::may_defend(&self.desk, self.fed_at);
+        let now = self.dispatch.now;
+        let soon = self.dispatch.config.times.defend_interval;
+        let may_defend = Tenure::may_defend(&self.dispatch, self.fed_at);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -152,13 +152,13 @@ impl Spc2 {
 
     /// The session is back: what it held is gone, and nobody was told.
     pub(super) fn defend_after_login(&mut self) {
-        let at_once = self.desk.stands(Guard::Spc2ReservesAfterLogin);
-        let may_defend = Tenure::may_defend(&self.desk, self.fed_at);
+        let at_once = self.dispatch.stands(Guard::Spc2ReservesAfterLogin);
+        let may_defend = Tenure::may_defend(&self.dispatch, self.fed_at);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
         owning.exposed = true;
-        if at_once && may_defend && !self.desk.is_busy(PATH) {
+        if at_once && may_defend && !self.dispatch.is_busy(PATH) {
             self.start_round();
         }
     }
@@ -166,9 +166,9 @@ impl Spc2 {
     /// Told to give the disk back. Another may have reset and reserved it since the last round, and RELEASE would not tell:
     /// so one more round comes first.
     pub(super) fn give_back(&mut self) {
-        let proves_first = self.desk.stands(Guard::Spc2ReleaseIsProved);
-        let now = self.desk.now;
-        let may_defend = Tenure::may_defend(&self.desk, self.fed_at);
+        let proves_first = self.dispatch.stands(Guard::Spc2ReleaseIsProved);
+        let now = self.dispatch.now;
+        let may_defend = Tenure::may_defend(&self.dispatch, self.fed_at);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -185,7 +185,7 @@ impl Spc2 {
     }
 
     fn start_round(&mut self) {
-        let usable = self.path_is_up && !self.desk.is_busy(PATH);
+        let usable = self.path_is_up && !self.dispatch.is_busy(PATH);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -205,8 +205,8 @@ impl Spc2 {
         };
         owning.in_round = false;
         self.errand.awaited = None;
-        let age = owning.tenure.age(&self.desk);
-        self.desk.tell(Event::RoundFailed {
+        let age = owning.tenure.age(&self.dispatch);
+        self.dispatch.tell(Event::RoundFailed {
             why: why.into(),
             age,
         });
@@ -214,7 +214,7 @@ impl Spc2 {
 
     pub(super) fn round_answer(&mut self, sent_at: Instant, answer: &Answer) {
         match answer {
-            Answer::Done(_) if is_stale(&self.desk, sent_at) => {
+            Answer::Done(_) if is_stale(&self.dispatch, sent_at) => {
                 self.round_failed("the reply is older than the self-stop age");
             }
             Answer::Done(_) => self.clean_round(sent_at),
@@ -231,22 +231,24 @@ impl Spc2 {
     }
 
     fn clean_round(&mut self, sent_at: Instant) {
-        let now = self.desk.now;
+        let now = self.dispatch.now;
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
         owning.in_round = false;
         if std::mem::take(&mut owning.exposed) {
-            self.desk.tell(Event::Exposed {
-                at_most: owning.tenure.age(&self.desk),
+            self.dispatch.tell(Event::Exposed {
+                at_most: owning.tenure.age(&self.dispatch),
             });
         }
         let give_back = owning.give_back;
-        owning.tenure.prove(&mut self.desk, sent_at, now);
-        owning.tenure.others_may_have_held(&self.desk);
+        owning.tenure.prove(&mut self.dispatch, sent_at, now);
+        owning.tenure.others_may_have_held(&self.dispatch);
         match give_back {
             None => {
-                owning.tenure.settle_by_round(&mut self.desk, sent_at, None);
+                owning
+                    .tenure
+                    .settle_by_round(&mut self.dispatch, sent_at, None);
                 if owning.again {
                     self.start_round();
                 }
@@ -261,7 +263,7 @@ impl Spc2 {
 
     /// The attention was met instead of the RESERVE, and is consumed.
     fn reserve_again(&mut self) {
-        let at_once = self.desk.stands(Guard::Spc2ReservesAgainAtOnce);
+        let at_once = self.dispatch.stands(Guard::Spc2ReservesAgainAtOnce);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };

@@ -34,7 +34,7 @@ mod defence;
 mod patience;
 mod win;
 
-use super::desk::{Desk, Errand, NORMAL_NOW, normal, trouble};
+use super::dispatch::{Dispatch, Errand, NORMAL_NOW, normal, trouble};
 use super::{
     CommandId, Config, Event, Guards, Input, PathId, Refused, Stage, Status, Stopped, Succession,
 };
@@ -58,7 +58,7 @@ const RELEASES_MAX: u32 = 8;
 /// The machine.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Spc2 {
-    desk: Desk,
+    dispatch: Dispatch,
     capabilities: Capabilities,
     phase: Phase,
     /// The one command that is out.
@@ -107,7 +107,7 @@ impl Spc2 {
     pub(crate) fn new(config: Config) -> Self {
         assert!(config.paths > 0, "an arbiter needs a path");
         Self {
-            desk: Desk::new(config),
+            dispatch: Dispatch::new(config),
             capabilities: Capabilities::default(),
             phase: Phase::Idle,
             errand: Errand::default(),
@@ -121,7 +121,7 @@ impl Spc2 {
     }
 
     pub(crate) fn handle(&mut self, now: Instant, input: Input) {
-        self.desk.now = self.desk.now.max(now);
+        self.dispatch.now = self.dispatch.now.max(now);
         if matches!(self.phase, Phase::Stopped(_)) || self.stop_when_over() {
             return;
         }
@@ -132,7 +132,7 @@ impl Spc2 {
                 sent_at,
                 exchange,
             } => self.on_answer(id, sent_at, exchange),
-            Input::Fed => self.fed_at = self.desk.now,
+            Input::Fed => self.fed_at = self.dispatch.now,
             Input::Park => self.park(),
             Input::Stalled => self.prove_again(),
             Input::Release => self.release(),
@@ -146,7 +146,7 @@ impl Spc2 {
 
     /// See [`super::Arbitration::disk_was_reset`].
     pub(crate) fn disk_was_reset(&mut self, now: Instant) {
-        self.desk.now = self.desk.now.max(now);
+        self.dispatch.now = self.dispatch.now.max(now);
         if !matches!(self.phase, Phase::Stopped(_)) && !self.stop_when_over() {
             self.heard_of_reset();
         }
@@ -157,13 +157,13 @@ impl Spc2 {
     }
 
     pub(crate) fn poll_output(&mut self) -> Option<super::Output> {
-        self.desk.poll()
+        self.dispatch.poll()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let phase = match &self.phase {
             Phase::Contention(contention) => contention.next_deadline(),
-            Phase::Owning(owning) => Some(owning.tenure.next_deadline(&self.desk)),
+            Phase::Owning(owning) => Some(owning.tenure.next_deadline(&self.dispatch)),
             Phase::Resting { until } => Some(*until),
             Phase::Idle
             | Phase::Probing
@@ -217,14 +217,14 @@ impl Spc2 {
     }
 
     pub(crate) fn set_guards(&mut self, guards: Guards) {
-        self.desk.config.guards = guards;
+        self.dispatch.config.guards = guards;
     }
 
     /// See [`super::Arbitration::normalized`].
     pub(crate) fn normalized(&self) -> (Self, Vec<(CommandId, CommandId)>) {
         let mut machine = self.clone();
-        let now = machine.desk.now;
-        let renamed = machine.desk.normalize();
+        let now = machine.dispatch.now;
+        let renamed = machine.dispatch.normalize();
         let rename = |id: CommandId| {
             let pair = renamed.iter().find(|(old, _)| *old == id);
             pair.map(|(_, new)| *new)
@@ -251,16 +251,16 @@ impl Spc2 {
         let Phase::Owning(owning) = &self.phase else {
             return false;
         };
-        if !owning.tenure.is_over(&self.desk) {
+        if !owning.tenure.is_over(&self.dispatch) {
             return false;
         }
-        let age = owning.tenure.age(&self.desk);
+        let age = owning.tenure.age(&self.dispatch);
         self.stop(Stopped::SelfStop { age });
         true
     }
 
     fn run_timers(&mut self) {
-        let now = self.desk.now;
+        let now = self.dispatch.now;
         if self.errand.retry_at.is_some_and(|at| now >= at) {
             self.errand.retry_at = None;
             self.resume();
@@ -281,11 +281,11 @@ impl Spc2 {
     // ----------------------------------------------------------------- probe
 
     fn start(&mut self) {
-        self.fed_at = self.desk.now;
+        self.fed_at = self.dispatch.now;
         if self.phase != Phase::Idle {
             return;
         }
-        if self.desk.config.paths > 1 {
+        if self.dispatch.config.paths > 1 {
             self.refuse(Refused::Unsupported(
                 "several paths: an SPC-2 reservation belongs to one nexus".into(),
             ));
@@ -335,7 +335,7 @@ impl Spc2 {
     fn probed(&mut self, state: &PersistentState) {
         if !self.described {
             self.described = true;
-            self.desk.tell(Event::Found {
+            self.dispatch.tell(Event::Found {
                 reservation: state.reservation,
                 registrations: state.registrations.clone(),
             });
@@ -350,23 +350,23 @@ impl Spc2 {
     // --------------------------------------------------------------- answers
 
     fn on_answer(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
-        let Some(sent) = self.desk.take_back(id) else {
+        let Some(sent) = self.dispatch.take_back(id) else {
             return;
         };
-        let sent_at = sent_at.max(sent.sent_at).min(self.desk.now);
+        let sent_at = sent_at.max(sent.sent_at).min(self.dispatch.now);
         let Exchange { answer, attentions } = exchange;
         let mut met = attentions;
         if let Answer::Attention(attention) = &answer {
             met.push(*attention);
         }
         for attention in &met {
-            self.desk.tell(Event::Attention {
+            self.dispatch.tell(Event::Attention {
                 path: PATH,
                 attention: *attention,
             });
         }
         if let Some(why) = trouble(&answer) {
-            self.desk.tell(Event::Trouble {
+            self.dispatch.tell(Event::Trouble {
                 path: PATH,
                 verb: sent.verb.name(),
                 why,
@@ -410,14 +410,14 @@ impl Spc2 {
 
     fn ask(&mut self, verb: Verb) {
         self.errand.retry_at = None;
-        if self.desk.is_busy(PATH) {
+        if self.dispatch.is_busy(PATH) {
             self.stumble_for("the path is busy");
             return;
         }
         if verb == Verb::Spc2Reserve {
             self.may_hold = true;
         }
-        self.errand.awaited = Some(self.desk.perform(PATH, verb));
+        self.errand.awaited = Some(self.dispatch.perform(PATH, verb));
     }
 
     fn stumble(&mut self, answer: &Answer) {
@@ -428,10 +428,11 @@ impl Spc2 {
     fn stumble_for(&mut self, why: &str) {
         self.errand.stumbles += 1;
         if self.errand.stumbles < STUMBLES_MAX {
-            self.errand.retry_at = Some(self.desk.now + self.desk.config.times.defend_interval / 2);
+            self.errand.retry_at =
+                Some(self.dispatch.now + self.dispatch.config.times.defend_interval / 2);
         } else if let Phase::Leaving { .. } = &self.phase {
             self.left(false);
-        } else if self.desk.config.policy.wait {
+        } else if self.dispatch.config.policy.wait {
             self.lost();
         } else {
             self.refuse(Refused::NoPath(why.into()));
@@ -453,7 +454,7 @@ impl Spc2 {
     /// The race was lost. A loser starts over after one wait, in the nodes' order; and one whose reset a living owner has
     /// answered much later.
     fn lost(&mut self) {
-        let config = &self.desk.config;
+        let config = &self.dispatch.config;
         let (since, answered) = match &self.phase {
             Phase::Contention(contention) => (contention.since(), contention.has_reset()),
             Phase::Idle
@@ -462,14 +463,14 @@ impl Spc2 {
             | Phase::Owning(_)
             | Phase::Leaving { .. }
             | Phase::Resting { .. }
-            | Phase::Stopped(_) => (self.desk.now, false),
+            | Phase::Stopped(_) => (self.dispatch.now, false),
         };
-        let next = self.desk.now.max(since + config.times.challenge_wait) + config.own_turn();
+        let next = self.dispatch.now.max(since + config.times.challenge_wait) + config.own_turn();
         if answered {
-            self.patience.answered(self.desk.now, &config.times);
+            self.patience.answered(self.dispatch.now, &config.times);
         }
         let waits = config.policy.wait;
-        self.desk.tell(Event::Lost {
+        self.dispatch.tell(Event::Lost {
             holder: None,
             again_at: waits.then(|| next.max(self.patience.until)),
         });
@@ -531,7 +532,7 @@ impl Spc2 {
         self.errand = Errand::default();
         self.tell_if_it_was_open(&stopped);
         self.phase = Phase::Stopped(stopped.clone());
-        self.desk.tell(Event::Stopped(stopped));
+        self.dispatch.tell(Event::Stopped(stopped));
     }
 
     /// Sending the mark was the point of no return: the reservation stays until it is reset away.
@@ -562,7 +563,7 @@ impl Spc2 {
             return;
         }
         self.path_is_up = usable;
-        self.desk.tell(Event::Path { path, usable });
+        self.dispatch.tell(Event::Path { path, usable });
         if usable {
             self.defend_after_login();
         }

@@ -37,7 +37,7 @@ impl Patience {
 impl Spc2 {
     /// Somebody holds the disk still, and it is too early to challenge.
     pub(super) fn rest_on(&mut self) {
-        let next = self.desk.now + self.desk.config.times.challenge_wait;
+        let next = self.dispatch.now + self.dispatch.config.times.challenge_wait;
         self.leave(After::Rest(next.min(self.patience.until)));
     }
 
@@ -45,7 +45,7 @@ impl Spc2 {
     pub(super) fn handed_over(&mut self) {
         self.patience = Patience::default();
         if let Phase::Resting { until } = &mut self.phase {
-            *until = (*until).min(self.desk.now);
+            *until = (*until).min(self.dispatch.now);
         }
     }
 }

@@ -57,14 +57,14 @@ impl Win {
 impl Spc2 {
     /// The next step of the win.
     pub(super) fn win_next(&mut self) {
-        let barrier_first = self.desk.stands(Guard::BarrierBeforeHeld);
+        let barrier_first = self.dispatch.stands(Guard::BarrierBeforeHeld);
         let can_clear = self.capabilities.clear_task_set != Support::No;
-        let must_be_fresh = self.desk.stands(Guard::Spc2WinIsFresh);
+        let must_be_fresh = self.dispatch.stands(Guard::Spc2WinIsFresh);
         let Phase::Win(win) = &self.phase else {
             return;
         };
-        let age = self.desk.now.saturating_since(win.reserved_at);
-        if must_be_fresh && age >= self.desk.config.times.self_stop {
+        let age = self.dispatch.now.saturating_since(win.reserved_at);
+        if must_be_fresh && age >= self.dispatch.config.times.self_stop {
             self.lost();
             return;
         }
@@ -81,12 +81,12 @@ impl Spc2 {
             return;
         };
         win.barrier = Some(kind);
-        self.desk.tell(Event::Barrier(kind));
+        self.dispatch.tell(Event::Barrier(kind));
         self.win_next();
     }
 
     pub(super) fn win_answer(&mut self, verb: &Verb, sent_at: Instant, answer: &Answer) {
-        let renews = self.desk.stands(Guard::Spc2ResetRenewsBarrier);
+        let renews = self.dispatch.stands(Guard::Spc2ResetRenewsBarrier);
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
@@ -125,7 +125,7 @@ impl Spc2 {
                 };
                 self.win_next();
             }
-            Answer::Done(_) if is_stale(&self.desk, sent_at) => {
+            Answer::Done(_) if is_stale(&self.dispatch, sent_at) => {
                 self.stumble_for("the reply is older than the self-stop age");
             }
             Answer::Done(_) => self.begin_tenure(sent_at),
@@ -180,10 +180,10 @@ impl Spc2 {
         } else {
             Before::MayStillRun
         };
-        let now = self.desk.now;
+        let now = self.dispatch.now;
         // Whoever is served hears of its disk only now.
         self.fed_at = now;
-        let tenure = Tenure::begin(&mut self.desk, None, sent_at, now, before);
+        let tenure = Tenure::begin(&mut self.dispatch, None, sent_at, now, before);
         self.errand = Errand::default();
         self.phase = Phase::Owning(Owning::new(tenure));
     }

@@ -6,7 +6,7 @@ use super::policy::{Policy, check_right, hash_of_well_formed};
 use super::sessions::{self, Sessions};
 use super::site::{self, forbidden};
 use crate::service::admin::ask::{Verb, Way, Who};
-use crate::service::admin::desk::{Clock, Desk, Target, read_body};
+use crate::service::admin::intake::{Clock, Intake, Target, read_body};
 use crate::service::admin::response::{Refusal, Sent, document, response};
 use crate::service::admin::{Problem, REQUEST_BYTES_MAX};
 use crate::service::console;
@@ -32,7 +32,7 @@ const NO_USER: u32 = u32::MAX;
 /// What all connections share.
 pub(super) struct Gate {
     policy: watch::Receiver<Arc<Policy>>,
-    desk: Arc<Desk>,
+    intake: Arc<Intake>,
     sessions: Mutex<Sessions>,
     delays: Mutex<Delays>,
 }
@@ -72,10 +72,10 @@ enum Credential {
 }
 
 impl Gate {
-    pub(super) fn new(policy: watch::Receiver<Arc<Policy>>, desk: Arc<Desk>) -> Self {
+    pub(super) fn new(policy: watch::Receiver<Arc<Policy>>, intake: Arc<Intake>) -> Self {
         Self {
             policy,
-            desk,
+            intake,
             sessions: Mutex::default(),
             delays: Mutex::default(),
         }
@@ -142,7 +142,7 @@ impl Gate {
         }
         let name = format!("token:{}@{}", caller.name, self.policy.borrow().node);
         let who = Who { uid, name };
-        self.desk
+        self.intake
             .ask(&peer.clock, who, Way::Token, target, body)
             .await
     }

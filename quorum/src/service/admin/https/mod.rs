@@ -27,7 +27,7 @@ pub(in crate::service) use policy::{Listen, Policy, Token};
 pub use policy::{new_token, token_hash};
 
 use super::Ask;
-use super::desk::Desk;
+use super::intake::Intake;
 use crate::service::requests::Listening;
 use crate::service::runtime;
 use gate::Gate;
@@ -60,7 +60,7 @@ impl HttpsServer {
         let (policy, policies) = watch::channel(Arc::default());
         let (states, state) = watch::channel(None);
         let thread = runtime::thread("qctl-https", move || async move {
-            let gate = Gate::new(policies.clone(), Desk::open(on_ask));
+            let gate = Gate::new(policies.clone(), Intake::open(on_ask));
             Listeners::new(folder, gate)
                 .run(policies, states, report)
                 .await;

@@ -16,7 +16,7 @@ use super::{Fate, Places, Plan, Seat, ServeError, Service, clock, telling};
 use crate::host::now;
 use crate::service::events::Journal;
 use crate::service::hosted::policy::{self, Layout};
-use crate::service::hosted::{Caller, DiskName, HostKind, Label, Probes, Server, Unit};
+use crate::service::hosted::{Caller, DiskName, HostKind, HostedUnit, Label, Probes, Server};
 use crate::service::identity::Identity;
 use crate::service::requests::{HostedDisk, HostedDisks};
 use hosts::Hosts;
@@ -43,7 +43,7 @@ pub(super) struct Hosting {
     cluster: ClusterId,
     caller: Arc<Caller>,
     /// None in a cluster on shared disks.
-    own: Option<(Arc<Unit>, Server)>,
+    own: Option<(Arc<HostedUnit>, Server)>,
     probes: Probes,
     looks_at: Instant,
     /// The layout that this node has last asked for, and when.
@@ -77,7 +77,7 @@ impl Hosting {
             let report = move |text| {
                 journal.tell(telling::quorum_disk(text));
             };
-            let unit = Arc::new(Unit::open(places, label, hosts.roster(host), report)?);
+            let unit = Arc::new(HostedUnit::open(places, label, hosts.roster(host), report)?);
             // A node has the list of nodes from its own database.
             let server = Server::start(identity, &seat.listen, Arc::clone(&unit), |_, _| Ok(()))?;
             own = Some((unit, server));

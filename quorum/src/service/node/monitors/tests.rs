@@ -29,7 +29,7 @@ impl Stage {
     fn new(monitors: &[&str]) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorum-desk-{}-{number}", std::process::id());
+        let name = format!("quorum-monitors-{}-{number}", std::process::id());
         let folder = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&folder).unwrap();
         let listen = |name: &&str| UnixListener::bind(folder.join(format!("{name}.sock")));

@@ -121,7 +121,7 @@ pub(super) async fn read_body(
 }
 
 /// What every request needs.
-pub(super) struct Desk {
+pub(super) struct Intake {
     streams: Arc<Semaphore>,
     operators: Turns,
     others: Turns,
@@ -173,7 +173,7 @@ impl Turns {
     }
 }
 
-impl Desk {
+impl Intake {
     /// Starts its tasks on the current runtime. `on_ask` gets every request, and must not wait.
     pub(super) fn open(on_ask: impl Fn(Ask) + Send + Sync + 'static) -> Arc<Self> {
         // Neither is longer than there are connections: each has one request at a time.
@@ -311,17 +311,21 @@ fn unwritten(error: &serde_json::Error) -> Problem {
     unknown(112, &format!("the answer cannot be written: {error}"))
 }
 
-async fn finish(desk: &Desk, turns: &Turns, answer: Answer) -> Result<Response<Sent>, Problem> {
+async fn finish(intake: &Intake, turns: &Turns, answer: Answer) -> Result<Response<Sent>, Problem> {
     let whole = |bytes: Vec<u8>| response(StatusCode::OK, JSON, Sent::Whole(bytes.into()));
     match answer {
         Answer::Document(write) => write().map(whole).map_err(|error| unwritten(&error)),
         Answer::Look(find) => turns.look(find).await.map(whole),
         Answer::Problem(problem) => Err(problem),
         Answer::Stream(write) => {
-            let place = desk.streams.clone().try_acquire_owned().map_err(|_full| {
-                let message = format!("{STREAMS_MAX} streams of events are read already");
-                Problem::new(2, message, "end one of them")
-            })?;
+            let place = intake
+                .streams
+                .clone()
+                .try_acquire_owned()
+                .map_err(|_full| {
+                    let message = format!("{STREAMS_MAX} streams of events are read already");
+                    Problem::new(2, message, "end one of them")
+                })?;
             let (lines, body) = mpsc::channel(LINES_MAX);
             // Its thread ends when it finds nobody reading.
             drop(tokio::task::spawn_blocking(move || {

@@ -9,7 +9,7 @@ use crate::update::{
 
 /// Where the copy is.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Desk {
+pub(super) enum LocalCopy {
     /// It follows an owner's records.
     Follower(Copy),
     /// This node has the disk, and its log is being read.
@@ -26,7 +26,7 @@ pub(super) enum Desk {
     Ordering(Ordering),
 }
 
-impl Desk {
+impl LocalCopy {
     pub(super) fn copy(&self) -> &Copy {
         match self {
             Self::Follower(copy) | Self::Reading(copy) => copy,

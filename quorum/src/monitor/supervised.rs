@@ -1,4 +1,4 @@
-//! What a monitor knows about one group, and what it has to do about it and when: a value without a clock.
+//! What a monitor knows about the processes of one resource, and what it has to do about it and when: a value without a clock.
 //!
 //! ```text
 //!   Running ──deadline──► Freezing ──all stand──► (silence) ──► Frozen ──thaw──► (restore) ──► Running
@@ -45,7 +45,7 @@ const KILLED: u8 = 128 + 9;
 
 /// How far one group is, as its monitor sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Group {
+pub(super) struct Supervised {
     pub(super) assignment: String,
     pub(super) until: Instant,
     pub(super) state: State,
@@ -74,7 +74,7 @@ pub(super) enum Act {
     Bury,
 }
 
-impl Group {
+impl Supervised {
     /// It is being started.
     pub(super) fn new(assignment: String, until: Instant, care: Option<Care>) -> Self {
         Self {
@@ -430,7 +430,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use super::{Act, CLEAR_MAX, Care, FROZEN_MAX, Fate, Group, KEEPER_LATE};
+    use super::{Act, CLEAR_MAX, Care, FROZEN_MAX, Fate, KEEPER_LATE, Supervised};
     use super::{Refusal, Report, State, Wish};
     use quorum_core::Instant;
     use std::time::Duration;
@@ -439,18 +439,18 @@ mod tests {
         Instant::since_zero(Duration::from_millis(ms))
     }
 
-    fn running_with(care: Option<Care>) -> Group {
-        let mut group = Group::new("1.1".into(), at(100), care);
+    fn running_with(care: Option<Care>) -> Supervised {
+        let mut group = Supervised::new("1.1".into(), at(100), care);
         assert!(group.hear(at(0), Fate::Told(Report::Started { pid: 1 })));
         group
     }
 
-    fn running() -> Group {
+    fn running() -> Supervised {
         running_with(None)
     }
 
     /// What is to be done for the resource now is done, or does not work.
-    fn care(group: &mut Group, now: u64, works: bool) -> Option<Wish> {
+    fn care(group: &mut Supervised, now: u64, works: bool) -> Option<Wish> {
         let wish = group.care.as_ref()?.next(at(now))?;
         group.care.as_mut()?.begin();
         group.cared(at(now), wish, works);
@@ -473,7 +473,7 @@ mod tests {
 
     #[test]
     fn what_has_not_begun_by_its_deadline_is_killed_with_its_keeper() {
-        let starting = || Group::new("1.1".into(), at(100), None);
+        let starting = || Supervised::new("1.1".into(), at(100), None);
         let mut late = starting();
         assert_eq!(late.act(at(99)), None);
         assert_eq!(late.act(at(100)), Some(Act::KillKeeper));
@@ -586,7 +586,7 @@ mod tests {
 
     #[test]
     fn what_an_earlier_monitor_has_left_is_killed_before_it_is_cleared() {
-        let mut group = Group::left("1.1".into(), at(5), Some(Care::new()));
+        let mut group = Supervised::left("1.1".into(), at(5), Some(Care::new()));
         assert_eq!(group.act(at(5)), Some(Act::Bury));
         group.buried(at(5), false);
         assert_eq!(group.act(at(15)), Some(Act::Bury));

@@ -1,4 +1,4 @@
-//! The desk of an arbitration machine: what it has asked its driver to do, and what is still out.
+//! What an arbitration machine has asked its driver to do, and what is still outstanding.
 //!
 //! Invariants: a command's id is never used twice; at most one command is out on a path, so that a path
 //! that hangs holds up nothing but itself; nothing here decides anything.
@@ -23,7 +23,7 @@ pub(super) struct Sent {
 
 /// Outputs, and commands that are out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Desk {
+pub(super) struct Dispatch {
     pub(super) config: Config,
     pub(super) now: Instant,
     outbox: VecDeque<Output>,
@@ -33,7 +33,7 @@ pub(super) struct Desk {
     question: Option<CommandId>,
 }
 
-impl Desk {
+impl Dispatch {
     pub(super) fn new(config: Config) -> Self {
         Self {
             config,
