@@ -123,6 +123,11 @@ impl Definition {
         })
     }
 
+    /// Whether it has an emulated TPM.
+    pub(super) fn has_tpm(&self) -> bool {
+        self.storage.iter().any(|one| one.name == TPM_STATE)
+    }
+
     /// The name of the guest.
     #[must_use]
     pub fn name(&self) -> &str {

@@ -4,6 +4,7 @@ use super::Machine;
 use super::notes::Holder;
 use super::virsh::{ANSWER_MAX, HERE, INPUT};
 use super::xml::{self, attribute, child};
+use crate::kinds::standby::tool;
 use crate::kinds::{Kind, Outcome, Trouble};
 use quorum_core::migration::{ADDRESS, Step, TARGET, Verdict};
 use std::net::Ipv6Addr;
@@ -51,8 +52,24 @@ impl Machine {
             return Ok(());
         }
         self.fits()?;
+        self.can_hand_over_tpm()?;
         self.notes.hold(&own)?;
         self.remove()
+    }
+
+    /// An older swtpm keeps its lock on the shared state, so the copy would fail after other resources have stopped.
+    fn can_hand_over_tpm(&self) -> Outcome {
+        if !self.settings.definition.has_tpm() {
+            return Ok(());
+        }
+        let features =
+            tool::quick(tool::command("swtpm").args(["socket", "--print-capabilities"]))?;
+        if features.contains("cmdarg-migration") {
+            return Ok(());
+        }
+        Err(Trouble(
+            "a guest with a TPM moves live only with swtpm 0.8 or later: upgrade it, or set live=no".into(),
+        ))
     }
 
     /// Checks that the guest runs, that libvirt on the target answers, and that it has the CPU that the guest sees now.
@@ -67,6 +84,7 @@ impl Machine {
             }
             None => return Err(Trouble("the guest does not run".into())),
         }
+        self.can_hand_over_tpm()?;
         let text = self.virsh.on_guest("dumpxml", &["--migratable"])?;
         let document = xml::parse(&text)?;
         let domain = document.root_element();
