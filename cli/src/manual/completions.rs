@@ -38,11 +38,17 @@ pub(super) fn script(shell: clap_complete::Shell) -> Vec<u8> {
 /// The command without what is hidden: the generators would offer that too, and nothing can be taken out of a command.
 fn visible(command: &Command) -> Command {
     let arguments = command.get_arguments().filter(|arg| !arg.is_hide_set());
+    let arguments: Vec<_> = arguments.collect();
     let subcommands = command.get_subcommands().filter(|sub| !sub.is_hide_set());
+    // An argument may require a group. A group must not name an argument that is left out.
+    let is_shown = |id| arguments.iter().any(|arg| arg.get_id() == id);
+    let groups = command.get_groups();
+    let groups = groups.filter(|group| group.get_args().all(is_shown));
     // A command wants a name that lives for ever; the program ends with the script.
     let name: &'static str = command.get_name().to_owned().leak();
     let mut shown = Command::new(name)
-        .args(arguments.cloned())
+        .args(arguments.iter().copied().cloned())
+        .groups(groups.cloned())
         .subcommands(subcommands.map(visible));
     if let Some(about) = command.get_about() {
         shown = shown.about(about.clone());
