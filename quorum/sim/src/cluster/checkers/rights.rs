@@ -101,7 +101,15 @@ pub(super) fn may_contend(world: &World, number: u8) -> Option<String> {
             let log = world.disks[disk].log.read();
             log.is_none_or(|log| is_new(&log) || log.position() < world.truth.database.position())
         });
-    is_new.then(|| format!("{number} contends, and not all know it yet"))
+    // It may also stand on one disk of a set alone, where this node has read it.
+    let copy = host.node.as_ref()?.copy().database();
+    let admitted_at =
+        |database: &Database| database.views().nodes.get(&node_name(number))?.admitted;
+    let has_read_it = admitted_at(copy).is_none()
+        && admitted_at(&world.truth.database).is_some_and(|at| copy.knows(at));
+    let at = copy.position();
+    (is_new && !has_read_it)
+        .then(|| format!("{number} contends, and not all know it yet; its copy is at {at}"))
 }
 
 /// The log takes a record.

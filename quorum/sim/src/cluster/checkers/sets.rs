@@ -25,16 +25,14 @@ pub(super) fn has_one_owner(world: &World, number: u8) -> Option<String> {
 
 /// A copy never has a record that a later owner may lack. Only a node that had no copy at all takes what it finds.
 pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Option<String> {
-    if !world.is_past_one_disk() {
-        return None;
-    }
-    let now = world.shows(number);
+    let (now, is_past_one_disk) = (world.shows(number), world.is_past_one_disk());
     let host = world.hosts.get_mut(&number)?;
     let node = host.node.as_ref()?;
     let position = node.copy().position();
     let before = std::mem::replace(&mut host.checked, position);
     let is_member = matches!(node.role(now), Role::Member { .. });
-    if position == before || before == Position::START && !is_member {
+    // A single disk may have lost a record that the copy took before there was a set.
+    if !is_past_one_disk || position == before || before == Position::START && !is_member {
         return None;
     }
     // Its owner may have died before it heard that a majority has it.
