@@ -120,6 +120,7 @@ impl Service {
             prospects: serde_json::to_vec(&prospects).unwrap_or_default(),
         };
         self.send(&others, &message);
+        self.callers.questions.repeat(ticket, message);
         if asked.contains(&self.me) {
             self.look_beforehand(self.me, ticket, units, prospects);
         }
@@ -187,6 +188,9 @@ impl Service {
 
     /// Makes the changes for which every node has answered, or no time is left.
     pub(super) fn go_on_with_changes(&mut self) {
+        for (nodes, question) in self.callers.questions.due(self.me) {
+            self.send(&nodes, &question);
+        }
         for over in self.callers.questions.over() {
             let ask = over.ask;
             let (verb, goal) = match change(&ask) {

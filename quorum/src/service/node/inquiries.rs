@@ -8,8 +8,12 @@ use crate::host::now;
 use crate::service::admin::Ask;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
+use quorum_core::node::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// A question or its answer is lost while a connection is still being made, as it is just after a node has joined.
+const REPEAT_EVERY: Duration = Duration::from_secs(1);
 
 /// Somebody who waits.
 #[derive(Debug)]
@@ -18,6 +22,8 @@ struct Inquiry<T> {
     until: Instant,
     waits_for: BTreeSet<NodeNumber>,
     answers: BTreeMap<NodeNumber, T>,
+    /// The question, if it may be repeated, and when it is.
+    repeats: Option<(Message, Instant)>,
 }
 
 /// All who wait for answers of one kind.
@@ -54,9 +60,28 @@ impl<T> Inquiries<T> {
             ask,
             waits_for,
             answers: BTreeMap::new(),
+            repeats: None,
         };
         self.open.insert(self.last, inquiry);
         self.last
+    }
+
+    /// This question changes nothing, so it is repeated until it is answered.
+    pub(super) fn repeat(&mut self, ticket: u64, question: Message) {
+        if let Some(inquiry) = self.open.get_mut(&ticket) {
+            inquiry.repeats = Some((question, now() + REPEAT_EVERY));
+        }
+    }
+
+    /// The questions that are due again, each with the other nodes that have not answered it.
+    pub(super) fn due(&mut self, me: NodeNumber) -> Vec<(Vec<NodeNumber>, Message)> {
+        let again = |one: &mut Inquiry<T>| {
+            let (question, at) = one.repeats.as_mut().filter(|(_, at)| now() >= *at)?;
+            *at = now() + REPEAT_EVERY;
+            let others = one.waits_for.iter().copied().filter(|node| *node != me);
+            Some((others.collect(), question.clone()))
+        };
+        self.open.values_mut().filter_map(again).collect()
     }
 
     /// A node has answered.
