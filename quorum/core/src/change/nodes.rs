@@ -142,9 +142,24 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
+    /// A guest that has to leave its node tries even the targets at which an earlier migration has failed. Otherwise it would
+    /// stay, or be shut down.
+    fn try_all_targets_again(&self, edit: &mut Edit<'_>, node: &str) {
+        let mut nodes = self.views().nodes.get(node).into_iter();
+        if nodes.any(|node| node.leaving) {
+            return;
+        }
+        for group in self.groups_on(node) {
+            if !group.stayed.is_empty() {
+                edit.delete(of(group, "stayed"));
+            }
+        }
+    }
+
     pub(super) fn pause(&self, name: &str, keep: bool) -> Judged {
         self.node(name)?;
         let mut edit = self.edit();
+        self.try_all_targets_again(&mut edit, name);
         edit.set(key(&["nodes", name, "paused"]), true);
         if keep {
             edit.set(key(&["nodes", name, "keep"]), true);
@@ -199,6 +214,7 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
+        self.try_all_targets_again(&mut edit, name);
         edit.set(key(&["nodes", name, "leaving"]), true);
         // It is this life of its service that leaves. Were that written down only afterwards, it would count as a return.
         if let Some(life) = self.seen.nodes.get(name).and_then(|seen| seen.life) {

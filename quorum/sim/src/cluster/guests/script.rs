@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! guest N [other]         three nodes, of which a owns the quorum disk; the guest runs on N, perhaps beside another resource
-//! move N | stop           what an operator asks for
+//! move N | stop | leave N what an operator asks for
 //! until PHASE             libvirt gets as far, and waits: copying, paused, taken
 //! until left              libvirt ends the guest on the source
 //! until WORD              the log has a record with this word
@@ -103,6 +103,11 @@ impl World {
                 let ticket = self.ask_anywhere(Verb::StopGroup {
                     group: GROUP.into(),
                 });
+                return Ok(self.answer_to(ticket));
+            }
+            "leave" => {
+                let node = words.at(0)?.to_owned();
+                let ticket = self.ask_anywhere(Verb::LeaveNode { node });
                 return Ok(self.answer_to(ticket));
             }
             "until" => return self.until(words.at(0)?),
