@@ -10,7 +10,7 @@ use super::owner::GROUP;
 use super::world::{Shape, World};
 use crate::rng::Rng;
 use quorum_core::change::Verb;
-use quorum_core::copies::Data;
+use quorum_core::copies::{Data, Link, Role};
 
 /// The events of one world before it heals.
 const EVENTS: u32 = 1500;
@@ -129,6 +129,19 @@ fn start_from(node: String) -> Verb {
     }
 }
 
+/// The check of a mirror fails when its disk has failed and no other copy is connected.
+fn check_primaries(world: &mut World) {
+    for name in world.names() {
+        for index in 0..world.resources.len() {
+            let look = world.resources[index].look(&name);
+            let is_alone = look.links.values().all(|link| *link != Link::Current);
+            if look.role == Role::Primary && look.data == Data::Failed && is_alone {
+                world.restart_resource(&name, index);
+            }
+        }
+    }
+}
+
 fn heal(world: &mut World) -> Result<(), String> {
     let group = || GROUP.to_owned();
     for name in world.names() {
@@ -142,6 +155,7 @@ fn heal(world: &mut World) -> Result<(), String> {
             world.command(Verb::StartGroup { group: group() })?;
         }
         world.settle();
+        check_primaries(world);
     }
     let is_whole = |name: &String| {
         let mut resources = world.resources.iter();
