@@ -8,11 +8,12 @@ use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 use quorum::keeper::Cgroup;
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Lines, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
 /// Nothing that these tests wait for takes a tenth of it on an idle host.
@@ -106,7 +107,7 @@ impl World {
 
     fn listening(address: &str) -> Self {
         static NUMBER: AtomicU8 = AtomicU8::new(0);
-        let folder = Folder::new();
+        let folder = folder();
         let target = Target::serve(&folder.file("disk"), address);
         Self {
             folder,
@@ -420,10 +421,12 @@ impl World {
     pub(crate) fn watch(&self, host: &str, args: &[&str]) -> Watch {
         let mut process = self.qctl(host, args).spawn().unwrap();
         let stdout = process.stdout.take().unwrap();
-        Watch {
-            process,
-            lines: BufReader::new(stdout).lines(),
-        }
+        let (sender, lines) = sync_channel(0);
+        std::thread::spawn(move || {
+            let mut all = BufReader::new(stdout).lines().map_while(Result::ok);
+            all.try_for_each(|line| sender.send(line))
+        });
+        Watch { process, lines }
     }
 
     /// Waits until the group writes more, and tells who writes.
@@ -581,13 +584,13 @@ impl Drop for FullDisk {
 /// A `qctl` that goes on, until this is dropped.
 pub(crate) struct Watch {
     process: Child,
-    lines: Lines<BufReader<ChildStdout>>,
+    lines: Receiver<String>,
 }
 
 impl Watch {
     /// Waits for the next document, and holds it to its schema.
     pub(crate) fn next(&mut self) -> Value {
-        let line = self.lines.next().unwrap().unwrap();
+        let line = self.lines.recv_timeout(PATIENCE).unwrap();
         let document = serde_json::from_str(&line).unwrap();
         hold_to_schema(&document);
         document
@@ -599,6 +602,18 @@ impl Drop for Watch {
         let _gone = self.process.kill();
         let _ended = self.process.wait();
     }
+}
+
+/// A folder in `CLUSTER_TESTS_DIR`, if that is set. On a busy disk a flush outlasts the cluster's time limit, and the new term
+/// that follows is not what most tests expect.
+fn folder() -> Folder {
+    let usual = Folder::new();
+    let Some(other) = std::env::var_os("CLUSTER_TESTS_DIR") else {
+        return usual;
+    };
+    let path = Path::new(&other).join(usual.0.file_name().unwrap());
+    std::fs::create_dir_all(&path).unwrap();
+    Folder(path)
 }
 
 fn said(output: &Output) -> Said {
