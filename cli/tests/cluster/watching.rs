@@ -25,12 +25,16 @@ fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
 
     world.kill_service("a");
     world.run("a", &["cluster", "start"]).done();
-    world.run("a", &["config", "delete", "apps"]).done();
-    let (mut second, mut third) = (second, watch.next());
-    if third["anew"] == true {
-        // Killed before it had written all that it had told, the service tells first what it still knows.
-        (second, third) = (third, watch.next());
+    set("apps/shop/limit=3");
+    let mut second = watch.next();
+    if second["set"]["apps/shop/limit"] != "3" {
+        // Killed before it had stored all that it had reported, the service begins anew, before or after that change.
+        assert_eq!(second["anew"], true);
+        second = watch.next();
     }
+    assert_eq!(second["set"], json!({"apps/shop/limit": "3"}));
+    world.run("a", &["config", "delete", "apps"]).done();
+    let third = watch.next();
     assert_eq!(
         (&third["anew"], &third["deleted"]),
         (&false.into(), &json!(["apps"]))

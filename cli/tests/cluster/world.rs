@@ -612,6 +612,7 @@ fn folder() -> Folder {
         return usual;
     };
     let path = Path::new(&other).join(usual.0.file_name().unwrap());
+    drop(usual);
     std::fs::create_dir_all(&path).unwrap();
     Folder(path)
 }
