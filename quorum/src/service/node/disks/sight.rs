@@ -32,7 +32,12 @@ impl Service {
         let ticket = self.sights.begin(ask, ANSWER_MAX, all);
         let members: Vec<NodeNumber> = members.into_iter().collect();
         let disk = place.clone();
-        self.send(&members, &Message::See { ticket, disk });
+        let question = Message::See { ticket, disk };
+        self.send(&members, &question);
+        // A look at a real disk may be slow, and two must not overlap. The test of the version comes before it.
+        if place.wwid == DiskSet::NO_SINGLE_DISK {
+            self.sights.repeat(ticket, question);
+        }
         self.look_for_disk(self.me, ticket, place);
     }
 
@@ -75,6 +80,9 @@ impl Service {
         let mut present = self.members();
         present.insert(self.me);
         self.sights.wait_only_for(&present);
+        for (nodes, question) in self.sights.due(self.me) {
+            self.send(&nodes, &question);
+        }
         for over in self.sights.over() {
             let unseen = over.answers.into_iter();
             let unseen = unseen.filter_map(|(node, why)| Some((node, why?)));
