@@ -20,20 +20,37 @@ use std::sync::Arc;
 /// A leaf with more entries is cut in two. One with fewer than a quarter of them joins its neighbour.
 const LEAF_MAX: usize = 64;
 
-type Entry<K, V> = Arc<(K, V)>;
+/// The key stands in the leaf, so that a search follows no pointer to it.
+type Entry<K, V> = (K, Arc<V>);
 
-/// Never empty.
-type Leaf<K, V> = Arc<Vec<Entry<K, V>>>;
+#[derive(Clone)]
+struct Leaf<K, E> {
+    /// No key of this leaf is before it, and every key of an earlier one is. That of the first leaf means nothing.
+    from: K,
+    /// Never empty.
+    entries: Arc<Vec<E>>,
+}
+
+impl<K: Clone, V> Leaf<K, Entry<K, V>> {
+    fn of(entries: Vec<Entry<K, V>>) -> Self {
+        Self {
+            from: entries[0].0.clone(),
+            entries: Arc::new(entries),
+        }
+    }
+}
+
+type LeafOf<K, V> = Leaf<K, Entry<K, V>>;
 
 /// A sorted map. A clone of it is made at once, however large it is.
 pub struct SharedMap<K, V> {
-    leaves: Arc<Vec<Leaf<K, V>>>,
+    leaves: Arc<Vec<LeafOf<K, V>>>,
     len: usize,
 }
 
-type Leaves<'a, K, V> = slice::Iter<'a, Leaf<K, V>>;
+type Leaves<'a, K, V> = slice::Iter<'a, LeafOf<K, V>>;
 type Entries<'a, K, V> = slice::Iter<'a, Entry<K, V>>;
-type EntriesOf<'a, K, V> = fn(&'a Leaf<K, V>) -> Entries<'a, K, V>;
+type EntriesOf<'a, K, V> = fn(&'a LeafOf<K, V>) -> Entries<'a, K, V>;
 
 /// The entries of a map in order.
 pub struct Iter<'a, K, V>(FlatMap<Leaves<'a, K, V>, Entries<'a, K, V>, EntriesOf<'a, K, V>>);
@@ -54,7 +71,7 @@ impl<K, V> SharedMap<K, V> {
     /// All entries in the order of their keys.
     #[must_use]
     pub fn iter(&self) -> Iter<'_, K, V> {
-        Iter(self.leaves.iter().flat_map(|leaf| leaf.iter()))
+        Iter(self.leaves.iter().flat_map(|leaf| leaf.entries.iter()))
     }
 
     /// All keys in order.
@@ -74,9 +91,8 @@ impl<K: Ord, V> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let begins_behind = |leaf: &Leaf<K, V>| leaf[0].0.borrow() <= key;
-        let behind = self.leaves.partition_point(begins_behind);
-        behind.saturating_sub(1)
+        let later = self.leaves.get(1..).unwrap_or_default();
+        later.partition_point(|leaf| leaf.from.borrow() <= key)
     }
 
     /// The value at this key.
@@ -85,9 +101,9 @@ impl<K: Ord, V> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let leaf = self.leaves.get(self.leaf_of(key))?;
+        let leaf = &self.leaves.get(self.leaf_of(key))?.entries;
         let found = leaf.binary_search_by(|entry| entry.0.borrow().cmp(key));
-        found.ok().map(|at| &leaf[at].1)
+        found.ok().map(|at| &*leaf[at].1)
     }
 
     /// Is there a value at this key?
@@ -109,31 +125,33 @@ impl<K: Ord, V> SharedMap<K, V> {
     {
         let mut leaves = self.leaves[self.leaf_of(key)..].iter();
         let first = leaves.next().map_or(&[][..], |leaf| {
-            &leaf[leaf.partition_point(|entry| entry.0.borrow() < key)..]
+            &leaf.entries[leaf.entries.partition_point(|entry| entry.0.borrow() < key)..]
         });
-        let rest = leaves.flat_map(|leaf| leaf.iter());
-        first.iter().chain(rest).map(|entry| (&entry.0, &entry.1))
+        let rest = leaves.flat_map(|leaf| leaf.entries.iter());
+        first.iter().chain(rest).map(|entry| (&entry.0, &*entry.1))
     }
+}
 
+impl<K: Ord + Clone, V> SharedMap<K, V> {
     /// This value stands at this key. What stood there before comes back.
-    pub fn insert(&mut self, key: K, value: V) -> Option<Arc<(K, V)>> {
+    pub fn insert(&mut self, key: K, value: V) -> Option<Arc<V>> {
         let at = self.leaf_of(&key);
-        let entry = Arc::new((key, value));
+        let value = Arc::new(value);
         let leaves = Arc::make_mut(&mut self.leaves);
         let Some(leaf) = leaves.get_mut(at) else {
-            leaves.push(Arc::new(vec![entry]));
+            leaves.push(Leaf::of(vec![(key, value)]));
             self.len = 1;
             return None;
         };
-        let leaf = Arc::make_mut(leaf);
-        match leaf.binary_search_by(|known| known.0.cmp(&entry.0)) {
-            Ok(found) => Some(std::mem::replace(&mut leaf[found], entry)),
+        let leaf = Arc::make_mut(&mut leaf.entries);
+        match leaf.binary_search_by(|known| known.0.cmp(&key)) {
+            Ok(found) => Some(std::mem::replace(&mut leaf[found].1, value)),
             Err(place) => {
-                leaf.insert(place, entry);
+                leaf.insert(place, (key, value));
                 self.len += 1;
                 if leaf.len() > LEAF_MAX {
                     let upper = leaf.split_off(LEAF_MAX / 2);
-                    leaves.insert(at + 1, Arc::new(upper));
+                    leaves.insert(at + 1, Leaf::of(upper));
                 }
                 None
             }
@@ -141,27 +159,27 @@ impl<K: Ord, V> SharedMap<K, V> {
     }
 
     /// Nothing stands at this key. What stood there before comes back.
-    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<Arc<(K, V)>>
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<Arc<V>>
     where
         K: Borrow<Q>,
     {
         let at = self.leaf_of(key);
-        let found = self.leaves.get(at)?;
+        let found = &self.leaves.get(at)?.entries;
         let place = found.binary_search_by(|entry| entry.0.borrow().cmp(key));
         let place = place.ok()?;
         let leaves = Arc::make_mut(&mut self.leaves);
-        let leaf = Arc::make_mut(&mut leaves[at]);
-        let gone = leaf.remove(place);
+        let leaf = Arc::make_mut(&mut leaves[at].entries);
+        let (_, gone) = leaf.remove(place);
         self.len -= 1;
         if leaf.is_empty() {
             leaves.remove(at);
         } else if leaf.len() < LEAF_MAX / 4
             && leaves
                 .get(at + 1)
-                .is_some_and(|next| next.len() < LEAF_MAX / 2)
+                .is_some_and(|next| next.entries.len() < LEAF_MAX / 2)
         {
-            let next = leaves.remove(at + 1);
-            Arc::make_mut(&mut leaves[at]).extend(next.iter().cloned());
+            let next = leaves.remove(at + 1).entries;
+            Arc::make_mut(&mut leaves[at].entries).extend(next.iter().cloned());
         }
         Some(gone)
     }
@@ -177,7 +195,7 @@ impl<K: Ord, V> SharedMap<K, V> {
             if now.at == 0
                 && then.at == 0
                 && let (Some(one), Some(other)) = (now.leaves.first(), then.leaves.first())
-                && Arc::ptr_eq(one, other)
+                && Arc::ptr_eq(&one.entries, &other.entries)
             {
                 now.leaves = &now.leaves[1..];
                 then.leaves = &then.leaves[1..];
@@ -191,7 +209,7 @@ impl<K: Ord, V> SharedMap<K, V> {
             };
             let came = now.entry().filter(|_| order.is_le());
             let went = then.entry().filter(|_| order.is_ge());
-            let is_same = came.zip(went).is_some_and(|(a, b)| Arc::ptr_eq(a, b));
+            let is_same = came.zip(went).is_some_and(|(a, b)| Arc::ptr_eq(&a.1, &b.1));
             changed.extend(came.or(went).filter(|_| !is_same).map(|entry| &entry.0));
             if came.is_some() {
                 now.go_on();
@@ -206,18 +224,18 @@ impl<K: Ord, V> SharedMap<K, V> {
 /// A place in a map.
 struct Cursor<'a, K, V> {
     /// From the present one on.
-    leaves: &'a [Leaf<K, V>],
+    leaves: &'a [LeafOf<K, V>],
     /// In the first of them.
     at: usize,
 }
 
 impl<'a, K, V> Cursor<'a, K, V> {
-    const fn new(leaves: &'a [Leaf<K, V>]) -> Self {
+    const fn new(leaves: &'a [LeafOf<K, V>]) -> Self {
         Self { leaves, at: 0 }
     }
 
     fn entry(&self) -> Option<&'a Entry<K, V>> {
-        self.leaves.first()?.get(self.at)
+        self.leaves.first()?.entries.get(self.at)
     }
 
     fn go_on(&mut self) {
@@ -256,13 +274,13 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
     type Item = (&'a K, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().map(|entry| (&entry.0, &entry.1))
+        self.0.next().map(|entry| (&entry.0, &*entry.1))
     }
 }
 
 impl<K, V> DoubleEndedIterator for Iter<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.0.next_back().map(|entry| (&entry.0, &entry.1))
+        self.0.next_back().map(|entry| (&entry.0, &*entry.1))
     }
 }
 
@@ -296,14 +314,16 @@ impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> Index<&Q> for SharedMap<K, V> {
     }
 }
 
-impl<K: Ord, V> From<BTreeMap<K, V>> for SharedMap<K, V> {
+impl<K: Ord + Clone, V> From<BTreeMap<K, V>> for SharedMap<K, V> {
     fn from(map: BTreeMap<K, V>) -> Self {
         let len = map.len();
-        let mut entries = map.into_iter().map(Arc::new).peekable();
+        let mut entries = map
+            .into_iter()
+            .map(|(key, value)| (key, Arc::new(value)))
+            .peekable();
         let mut leaves = Vec::with_capacity(len / (LEAF_MAX / 2) + 1);
         while entries.peek().is_some() {
-            let leaf: Vec<Entry<K, V>> = entries.by_ref().take(LEAF_MAX / 2).collect();
-            leaves.push(Arc::new(leaf));
+            leaves.push(Leaf::of(entries.by_ref().take(LEAF_MAX / 2).collect()));
         }
         Self {
             leaves: Arc::new(leaves),
@@ -350,7 +370,7 @@ impl<C, K: Encode<C>, V: Encode<C>> Encode<C> for SharedMap<K, V> {
     }
 }
 
-impl<'b, C, K: Decode<'b, C> + Ord, V: Decode<'b, C>> Decode<'b, C> for SharedMap<K, V> {
+impl<'b, C, K: Decode<'b, C> + Ord + Clone, V: Decode<'b, C>> Decode<'b, C> for SharedMap<K, V> {
     fn decode(d: &mut Decoder<'b>, context: &mut C) -> Result<Self, minicbor::decode::Error> {
         BTreeMap::decode(d, context).map(Self::from)
     }
@@ -377,7 +397,7 @@ mod tests {
                 } else {
                     (shared.remove(&key), plain.remove(&key))
                 };
-                prop_assert_eq!(before.0.map(|entry| entry.1), before.1);
+                prop_assert_eq!(before.0.map(|value| *value), before.1);
                 if number % 100 == 0 {
                     copies.push((shared.clone(), plain.clone()));
                 }
@@ -407,9 +427,14 @@ mod tests {
         let mut after = before.clone();
         after.insert(5000, 0);
         let leaves = before.leaves.iter().zip(after.leaves.iter());
-        let copied = leaves.filter(|(one, other)| !Arc::ptr_eq(one, other));
+        let copied = leaves.filter(|(one, other)| !Arc::ptr_eq(&one.entries, &other.entries));
         assert_eq!(copied.count(), 1);
-        assert!(before.leaves.iter().all(|leaf| leaf.len() <= LEAF_MAX));
+        assert!(
+            before
+                .leaves
+                .iter()
+                .all(|leaf| leaf.entries.len() <= LEAF_MAX)
+        );
         assert_eq!(before.get(&5000), Some(&5000));
     }
 }

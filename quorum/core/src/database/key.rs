@@ -1,6 +1,7 @@
 //! Keys of the database: paths such as `groups/web/node`.
 
 use minicbor::{Decode, Encode};
+use smol_str::SmolStr;
 use std::borrow::Borrow;
 use std::fmt;
 use std::str::FromStr;
@@ -9,9 +10,8 @@ use std::str::FromStr;
 ///
 /// A name has letters, digits and `-_.:@+=`, so that a key can be typed in any shell, printed in any table, and put into any
 /// path of an address as it is.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
-#[cbor(transparent)]
-pub struct Key(#[n(0)] String);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key(SmolStr);
 
 /// Why a text is no key.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -76,11 +76,15 @@ impl Key {
         if name.is_empty() {
             return Err(NotAKey::EmptyName);
         }
-        let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.:@+=".contains(c);
+        let allowed = |c: char| u8::try_from(c).is_ok_and(is_allowed);
         name.chars()
             .find(|c| !allowed(*c))
             .map_or(Ok(()), |c| Err(NotAKey::Character(c)))
     }
+}
+
+const fn is_allowed(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b':' | b'@' | b'+' | b'=')
 }
 
 /// Is it this key, or below it?
@@ -96,8 +100,24 @@ impl FromStr for Key {
         if text.len() > Self::BYTES_MAX {
             return Err(NotAKey::TooLong);
         }
-        text.split('/').try_for_each(Self::check_name)?;
-        Ok(Self(text.to_owned()))
+        // Every node checks every key of every record, so the names are looked at one by one only to say what is wrong.
+        let last = text.bytes().try_fold(b'/', |before, byte| {
+            (is_allowed(byte) || byte == b'/' && before != b'/').then_some(byte)
+        });
+        if last.is_none_or(|last| last == b'/') {
+            text.split('/').try_for_each(Self::check_name)?;
+        }
+        Ok(Self(SmolStr::new(text)))
+    }
+}
+
+impl<C> Encode<C> for Key {
+    fn encode<W: minicbor::encode::Write>(
+        &self,
+        e: &mut minicbor::Encoder<W>,
+        _context: &mut C,
+    ) -> Result<(), minicbor::encode::Error<W::Error>> {
+        e.str(&self.0)?.ok()
     }
 }
 

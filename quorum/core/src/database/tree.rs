@@ -84,7 +84,7 @@ impl Tree {
                 self.bytes += entry_bytes(key, value);
                 self.sum.add(entry_sum(key, value));
                 if let Some(before) = self.values.insert(key.clone(), value.clone()) {
-                    self.gone(key, &before.1);
+                    self.gone(key, &before);
                 }
             }
             Effect::Delete(above) => {
@@ -95,7 +95,7 @@ impl Tree {
                     .collect();
                 for key in gone {
                     if let Some(value) = self.values.remove(&key) {
-                        self.gone(&key, &value.1);
+                        self.gone(&key, &value);
                     }
                 }
             }

@@ -141,7 +141,7 @@ impl Node {
     }
 }
 
-fn note<K: Ord>(set: &mut SharedMap<K, ()>, entry: K, is_there: bool) {
+fn note<K: Ord + Clone>(set: &mut SharedMap<K, ()>, entry: K, is_there: bool) {
     if is_there {
         set.insert(entry, ());
     } else {
