@@ -28,6 +28,17 @@ pub(in crate::service) fn names<'a>(
     form: &'static str,
     path: &'a str,
 ) -> Option<Vec<(&'static str, &'a str)>> {
+    // A request is compared with many forms, and nearly all of them begin differently.
+    let mut start = form
+        .bytes()
+        .skip(1)
+        .zip(path.trim_start_matches('/').bytes());
+    if start
+        .find(|(wanted, is)| wanted != is || *wanted == b'{')
+        .is_some_and(|(wanted, _)| wanted != b'{')
+    {
+        return None;
+    }
     let mut names = Vec::new();
     let mut parts = path.trim_matches('/').split('/');
     for wanted in form.split('/').skip(1) {
