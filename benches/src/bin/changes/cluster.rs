@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -16,16 +17,21 @@ pub(crate) struct Cluster {
     program: PathBuf,
     folder: PathBuf,
     targets: Vec<Child>,
+    /// Tells it from another cluster of this run.
+    number: usize,
 }
 
 impl Cluster {
     pub(crate) fn start(program: &Path, dir: &Path, disks: u8) -> io::Result<Self> {
-        let folder = dir.join(format!("qctl-changes-{disks}-{}", std::process::id()));
+        static STARTED: AtomicUsize = AtomicUsize::new(0);
+        let number = STARTED.fetch_add(1, Ordering::Relaxed);
+        let folder = dir.join(format!("qctl-changes-{number}-{}", std::process::id()));
         fs::create_dir(&folder)?;
         let mut cluster = Self {
             program: program.to_owned(),
             folder,
             targets: Vec::new(),
+            number,
         };
         let names = (0..disks).map(|number| cluster.serve_disk(number));
         let names = names.collect::<io::Result<Vec<_>>>()?;
@@ -80,7 +86,7 @@ impl Cluster {
         if input.is_empty() == (args[1] == "create") {
             let [.., high, low] = std::process::id().to_be_bytes();
             let number = 1 + NODES.iter().take_while(|one| **one != node).count();
-            let number = number + 10 * self.targets.len();
+            let number = number + 10 * self.number;
             let address = format!("127.{high}.{low}.{number}:47000");
             command.args(["--name", node, "--address", &address]);
         }

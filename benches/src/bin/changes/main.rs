@@ -5,7 +5,8 @@
 //! next one. Where etcd is installed, three of its servers do the same in the same rounds: those answer when a majority has
 //! the change.
 //!
-//! `--disks` sets a cluster with three quorum disks beside the one with one, in place of etcd.
+//! `--disks` sets a cluster with three quorum disks beside the one with one, in place of etcd. `--beside OTHER` does
+//! that with a cluster of another `qctl`, such as the last release.
 //!
 //! `--dir DIR` names the file system that both use; without it that is memory. `--parts` measures 16 clients alone, and prints
 //! what a change takes of the processors, thread by thread. On a busy machine run what was built under
@@ -41,6 +42,7 @@ struct Arguments {
     rounds: usize,
     parts: bool,
     disks: bool,
+    beside: Option<PathBuf>,
 }
 
 fn arguments() -> Option<Arguments> {
@@ -50,10 +52,12 @@ fn arguments() -> Option<Arguments> {
         rounds: ROUNDS,
         parts: false,
         disks: false,
+        beside: None,
     };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         match word.as_str() {
+            "--beside" => found.beside = Some(PathBuf::from(words.next()?).canonicalize().ok()?),
             "--dir" => found.dir = words.next()?.into(),
             "--disks" => found.disks = true,
             "--parts" => found.parts = true,
@@ -68,7 +72,7 @@ fn arguments() -> Option<Arguments> {
 
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
-        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts | --disks]\nQCTL is a release build: cargo build --release -p qctl";
+        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts | --disks | --beside OTHER]\nQCTL is a release build: cargo build --release -p qctl";
         return fail(usage);
     };
     match measure(&arguments) {
@@ -86,7 +90,15 @@ fn fail(why: &str) -> ExitCode {
 fn measure(arguments: &Arguments) -> io::Result<()> {
     let cluster = Cluster::start(&arguments.program, &arguments.dir, 1)?;
     if arguments.disks {
-        return measure_disks(&cluster, arguments);
+        let three = Cluster::start(&arguments.program, &arguments.dir, 3)?;
+        return compare(
+            [("1 disk", &cluster), ("3 disks", &three)],
+            arguments.rounds,
+        );
+    }
+    if let Some(program) = &arguments.beside {
+        let other = Cluster::start(program, &arguments.dir, 1)?;
+        return compare([("other", &other), ("this", &cluster)], arguments.rounds);
     }
     if arguments.parts {
         return measure_parts(&cluster, arguments.rounds);
@@ -116,18 +128,21 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
     Ok(())
 }
 
-/// One quorum disk and three, in turns.
-fn measure_disks(one: &Cluster, arguments: &Arguments) -> io::Result<()> {
-    let three = Cluster::start(&arguments.program, &arguments.dir, 3)?;
+/// Two clusters in turns, and the rate of the second over that of the first.
+fn compare(clusters: [(&str, &Cluster); 2], rounds: usize) -> io::Result<()> {
+    let mut page = stdout();
     for load in LOADS {
-        let (mut single, mut set) = (Series::default(), Series::default());
-        for _ in 0..arguments.rounds {
-            single.add(load.run(|| one.client())?);
-            set.add(load.run(|| three.client())?);
+        let mut both = [Series::default(), Series::default()];
+        for _ in 0..rounds {
+            for (series, (_, cluster)) in both.iter_mut().zip(clusters) {
+                series.add(load.run(|| cluster.client())?);
+            }
         }
-        let ratio = set.rate() / single.rate();
-        let lines = format!("  1 disk    {single}\n  3 disks   {set}\n  ratio     {ratio:.2}");
-        writeln!(stdout(), "{load}\n{lines}")?;
+        writeln!(page, "{load}")?;
+        for (series, (name, _)) in both.iter().zip(clusters) {
+            writeln!(page, "  {name:<9} {series}")?;
+        }
+        writeln!(page, "  ratio     {:.2}", both[1].rate() / both[0].rate())?;
     }
     Ok(())
 }
