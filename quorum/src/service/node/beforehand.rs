@@ -119,7 +119,7 @@ impl Service {
             units: units.clone(),
             prospects: serde_json::to_vec(&prospects).unwrap_or_default(),
         };
-        self.send(&others, &message);
+        self.send_or_keep(&others, &message);
         self.callers.questions.repeat(ticket, message);
         if asked.contains(&self.me) {
             self.look_beforehand(self.me, ticket, units, prospects);
@@ -174,7 +174,7 @@ impl Service {
             units: serde_json::to_vec(&had.units).unwrap_or_default(),
             prospects: serde_json::to_vec(&had.prospects).unwrap_or_default(),
         };
-        self.send(&[for_whom], &message);
+        self.send_or_keep(&[for_whom], &message);
     }
 
     /// What a node has.

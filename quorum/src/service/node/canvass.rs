@@ -109,7 +109,7 @@ impl Service {
             ticket,
             question: serde_json::to_vec(&question).unwrap_or_default(),
         };
-        self.send(&others, &message);
+        self.send_or_keep(&others, &message);
         self.answer_question(Asker { node, ticket }, question);
     }
 
@@ -159,7 +159,7 @@ impl Service {
         if node == self.me {
             self.reply_came(node, ticket, reply);
         } else {
-            self.send(&[node], &Message::Reply { ticket, reply });
+            self.send_or_keep(&[node], &Message::Reply { ticket, reply });
         }
     }
 

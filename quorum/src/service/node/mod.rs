@@ -57,6 +57,7 @@ mod secrets;
 mod sentences;
 mod telling;
 mod units;
+mod unsent;
 mod view;
 mod watches;
 

@@ -105,6 +105,9 @@ impl Service {
             RecordEvent::Up { to } | RecordEvent::Room { to } => {
                 self.net.refused_by.end(to);
                 self.node.link(clock(), to, true);
+                for bytes in self.net.unsent.take(now(), to) {
+                    self.send_bytes(to, bytes);
+                }
             }
             RecordEvent::Down { to, .. } => self.node.link(clock(), to, false),
             RecordEvent::Refused { node, why } => self.refused(node, &why),
@@ -119,15 +122,33 @@ impl Service {
         }
     }
 
+    /// For what its sender repeats: it is lost where no connection stands.
     pub(super) fn send(&mut self, to: &[NodeNumber], message: &Message) {
         let bytes = message.to_bytes();
         for to in to {
-            match self.net.records.send(*to, bytes.clone()) {
-                Ok(()) | Err(NotSent::Down) => {}
-                // It begins anew when there is room.
-                Err(_) => self.node.link(clock(), *to, false),
+            self.send_bytes(*to, bytes.clone());
+        }
+    }
+
+    /// For a question or a reply: it waits a moment for a connection that is still being made.
+    pub(super) fn send_or_keep(&mut self, to: &[NodeNumber], message: &Message) {
+        let bytes = message.to_bytes();
+        for to in to {
+            if !self.send_bytes(*to, bytes.clone()) {
+                self.net.unsent.keep(now(), *to, bytes.clone());
             }
         }
+    }
+
+    /// False if it is not on its way.
+    fn send_bytes(&mut self, to: NodeNumber, bytes: Vec<u8>) -> bool {
+        match self.net.records.send(to, bytes) {
+            Ok(()) => return true,
+            Err(NotSent::Down) => {}
+            // It begins anew when there is room.
+            Err(_) => self.node.link(clock(), to, false),
+        }
+        false
     }
 
     /// Where the nodes were reached that are not heard any more.

@@ -214,6 +214,7 @@ impl Service {
             net: Net {
                 beats,
                 records,
+                unsent: super::unsent::Unsent::default(),
                 invitations,
                 peers: Peers::new(),
                 lives: Lives::new(times.missed()),

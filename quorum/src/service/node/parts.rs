@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 pub(super) struct Net {
     pub(super) beats: Beats,
     pub(super) records: Records,
+    pub(super) unsent: super::unsent::Unsent,
     pub(super) invitations: Invitations,
     /// The nodes that `beats` and `records` currently accept.
     pub(super) peers: Peers,

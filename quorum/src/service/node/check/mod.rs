@@ -145,7 +145,7 @@ impl Service {
                 self.look_came(node, ticket, &bytes);
             } else {
                 let look = bytes.clone();
-                self.send(&[node], &Message::Looked { ticket, look });
+                self.send_or_keep(&[node], &Message::Looked { ticket, look });
             }
         }
     }

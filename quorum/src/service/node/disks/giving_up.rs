@@ -67,7 +67,7 @@ impl Service {
         let all = others.iter().copied().chain([self.me]).collect();
         let giving_up = &mut self.disks.giving_up;
         let (ticket, binds) = (giving_up.answers.begin(ask, ANSWER_MAX, all), wish.binds);
-        self.send(&others, &Message::GiveUp { ticket, binds });
+        self.send_or_keep(&others, &Message::GiveUp { ticket, binds });
         self.give_up_for(self.me, ticket, binds);
     }
 
@@ -123,7 +123,7 @@ impl Service {
         if from == self.me {
             self.disks.giving_up.came(from, ticket, copy, why);
         } else {
-            self.send(&[from], &Message::GivenUp { ticket, copy, why });
+            self.send_or_keep(&[from], &Message::GivenUp { ticket, copy, why });
         }
     }
 

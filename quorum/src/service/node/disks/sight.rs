@@ -33,7 +33,7 @@ impl Service {
         let members: Vec<NodeNumber> = members.into_iter().collect();
         let disk = place.clone();
         let question = Message::See { ticket, disk };
-        self.send(&members, &question);
+        self.send_or_keep(&members, &question);
         // A look at a real disk may be slow, and two must not overlap. The test of the version comes before it.
         if place.wwid == DiskSet::NO_SINGLE_DISK {
             self.sights.repeat(ticket, question);
@@ -67,7 +67,7 @@ impl Service {
         if for_whom == self.me {
             self.sights.came(for_whom, ticket, why);
         } else {
-            self.send(&[for_whom], &Message::Seen { ticket, why });
+            self.send_or_keep(&[for_whom], &Message::Seen { ticket, why });
         }
     }
 
