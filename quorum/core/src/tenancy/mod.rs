@@ -15,6 +15,7 @@
 //! | [`custody`] | everything between a cluster's node and its quorum disks, one or several |
 //! | [`moving`] | how a cluster's owner goes to another disk |
 //! | [`disks`] | which disk a node takes for the quorum disk |
+//! | [`hosted`] | which disks of nodes and witnesses vote |
 //! | [`recovery`] | how a cluster begins anew on a disk |
 //! | [`Written`] | what may come next in the log of a term |
 //!
@@ -29,6 +30,7 @@
 
 pub mod custody;
 pub mod disks;
+pub mod hosted;
 mod io;
 mod leaving;
 pub mod moving;

@@ -14,8 +14,9 @@
 //! | `wire`, `server`, `link` | the protocol and its two ends |
 //! | `client` | such a disk as a [`scsi::disk::Disk`] |
 //! | `probes` | which of these disks respond |
-//! | `policy` | which of them vote |
 //! | [`witness`] | a machine that hosts a disk and nothing else |
+//!
+//! [`quorum_core::tenancy::hosted`] decides which of them vote.
 //!
 //! Invariants:
 //! * a node is one nexus, derived from the key that it proved in the handshake;
@@ -29,7 +30,6 @@ mod file;
 mod link;
 mod marks;
 mod name;
-pub(super) mod policy;
 mod probes;
 mod roster;
 mod server;

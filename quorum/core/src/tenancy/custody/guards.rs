@@ -1,4 +1,4 @@
-//! The rules of a set of quorum disks, each by name. `quorum/sim/tests/cluster_guards.rs` names a script for each that ends differently without it.
+//! The rules of a set of quorum disks, each by name. `quorum/sim/tests/cluster_guards.rs` names a world for each that ends differently without it.
 
 crate::guards::guards! {
     /// An owner's proof is the oldest one of a majority, not the newest one of any disk.
@@ -29,4 +29,8 @@ crate::guards::guards! {
     EmptyLogsHaveNoVote,
     /// A node that only looks believes what a majority has, not what one disk has.
     LooksNeedAMajority,
+    /// The disk of a node that is paused or leaves gives its vote to another one.
+    DecisionMovesFirst,
+    /// From three machines on, three hosted disks vote.
+    ThreeMachinesVote,
 }

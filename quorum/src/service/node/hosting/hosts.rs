@@ -1,13 +1,12 @@
 //! The machines that host a quorum disk, and the part of each disk, as one copy of the database has them.
 
-use crate::service::hosted::policy::Layout;
 use crate::service::hosted::{DiskName, HostKind, Member, Roster};
 use crate::service::identity::Fingerprint;
 use crate::service::node::Seat;
-use quorum_core::change::Verb;
 use quorum_core::database::Database;
 use quorum_core::ids::{ClusterId, NodeNumber, Position};
-use quorum_core::views::{DiskPlace, DiskSet};
+use quorum_core::tenancy::hosted::Choice;
+use quorum_core::views::DiskPlace;
 use std::net::SocketAddr;
 
 /// Each witness has the key `witnesses/NAME/disk`.
@@ -28,15 +27,7 @@ pub(super) struct Host {
 pub(super) struct Hosts {
     /// Nodes by number, then witnesses by name.
     pub(super) all: Vec<Host>,
-    pub(super) layout: Layout,
-    /// A change of the set is wanted or under way.
-    pub(super) is_changing: bool,
-    /// A change is wanted that waits for a disk which does not respond.
-    pub(super) is_stalled: bool,
-    /// The world-wide names of the disks to which the owner cannot write.
-    pub(super) silent: Vec<String>,
-    /// The disks that such a change leads to.
-    coming: Vec<DiskPlace>,
+    pub(super) choice: Choice,
     nodes: Vec<Member>,
     position: Position,
 }
@@ -82,53 +73,18 @@ impl Hosts {
             node: None,
             is_stopping: false,
         }));
-        let cluster_view = &views.cluster;
-        let single = cluster_view.came_to.clone().unwrap_or_else(|| {
-            let wwid = cluster_view.disk.clone().unwrap_or_default();
-            let hosted = DiskName::parse(&seat.disk).map(|disk| disk.place(cluster));
-            hosted.unwrap_or_else(|| DiskPlace::new(wwid, seat.disk.clone(), seat.log_bytes))
+        let first = DiskName::parse(&seat.disk).map(|disk| disk.place(cluster));
+        let first = first.unwrap_or_else(|| {
+            let wwid = views.cluster.disk.clone().unwrap_or_default();
+            DiskPlace::new(wwid, seat.disk.clone(), seat.log_bytes)
         });
-        let set = cluster_view.disks.clone();
-        let set = set.unwrap_or_else(|| DiskSet::of(vec![single]));
-        // A hosted disk that stopped responding before it got its vote must not block every later change.
-        let added = set.wanted.iter().filter(|disk| !set.counts(&disk.wwid));
-        let stalled = added.filter(|disk| !set.responds(&disk.wwid));
-        let stalled = stalled.filter(|disk| DiskName::parse(&disk.name).is_some());
-        let stalled: Vec<DiskPlace> = stalled.cloned().collect();
-        let is_stalled = set.next.is_empty() && !stalled.is_empty();
-        let coming = set.wanted.iter().chain(&set.next);
-        let coming: Vec<DiskPlace> = coming.chain(&cluster_view.next_disk).cloned().collect();
-        let spares = set.spares.iter().filter(|disk| !set.counts(&disk.wwid));
-        let spares = stalled.iter().chain(spares).take(DiskSet::SPARES_MAX);
+        let is_hosted = |disk: &DiskPlace| DiskName::parse(&disk.name).is_some();
         Self {
             all,
-            layout: Layout {
-                disks: set.present.clone(),
-                spares: spares.cloned().collect(),
-            },
-            is_changing: !coming.is_empty() && !is_stalled,
-            is_stalled,
-            coming,
-            silent: set.silent,
+            choice: Choice::of(&views.cluster, first, is_hosted),
             nodes,
             position: copy.position(),
         }
-    }
-
-    /// The change that leads to this layout.
-    pub(super) fn verb_for(&self, layout: &Layout) -> Option<Verb> {
-        Some(Verb::WantDisks {
-            disks: layout.disks.clone(),
-            spares: layout.spares.clone(),
-            present: self.layout.disks.first()?.clone(),
-        })
-    }
-
-    /// Whether the cluster uses any hosted disk.
-    pub(super) fn are_in_use(&self) -> bool {
-        let Layout { disks, spares } = &self.layout;
-        let mut named = disks.iter().chain(spares).chain(&self.coming);
-        named.any(|disk| DiskName::parse(&disk.name).is_some())
     }
 
     /// The machines whose disks are in use, or that the policy may choose.
@@ -141,9 +97,9 @@ impl Hosts {
     }
 
     pub(super) fn role(&self, host: Fingerprint) -> &'static str {
-        if has(&self.layout.disks, host) {
+        if has(&self.choice.layout().disks, host) {
             "votes"
-        } else if has(&self.layout.spares, host) {
+        } else if has(&self.choice.layout().spares, host) {
             "spare"
         } else {
             UNUSED
@@ -153,16 +109,16 @@ impl Hosts {
     /// The hosted disk that is the whole set.
     pub(super) fn decides_alone(&self) -> Option<&DiskName> {
         let mut disks = self.all.iter().map(|host| &host.disk);
-        let voter = disks.find(|disk| has(&self.layout.disks, disk.fingerprint));
-        voter.filter(|_| self.layout.disks.len() == 1)
+        let voter = disks.find(|disk| has(&self.choice.layout().disks, disk.fingerprint));
+        voter.filter(|_| self.choice.layout().disks.len() == 1)
     }
 
     /// What the machine with this key has to know.
     pub(super) fn roster(&self, host: Fingerprint) -> Roster {
-        let votes = has(&self.layout.disks, host);
+        let votes = has(&self.choice.layout().disks, host);
         Roster {
             votes,
-            is_only_disk: votes && self.layout.disks.len() == 1,
+            is_only_disk: votes && self.choice.layout().disks.len() == 1,
             ..Roster::new(self.position, self.nodes.clone())
         }
     }

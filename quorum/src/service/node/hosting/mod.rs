@@ -1,5 +1,5 @@
 //! This node's part in quorum disks that nodes and witnesses host: it serves its own, probes the others, and as the
-//! owner applies the [`policy`].
+//! owner applies the core's [choice](quorum_core::tenancy::hosted).
 //!
 //! | file | job |
 //! |---|---|
@@ -15,7 +15,6 @@ use super::people::{Waiting, Whom};
 use super::{Fate, Places, Plan, Seat, ServeError, Service, clock, telling};
 use crate::host::now;
 use crate::service::events::Journal;
-use crate::service::hosted::policy::{self, Layout};
 use crate::service::hosted::{Caller, DiskName, HostKind, HostedUnit, Label, Probes, Server};
 use crate::service::identity::Identity;
 use crate::service::requests::{HostedDisk, HostedDisks};
@@ -25,6 +24,7 @@ use quorum_core::change::Verb;
 use quorum_core::database::Database;
 use quorum_core::ids::ClusterId;
 use quorum_core::membership::Role;
+use quorum_core::tenancy::hosted::{self, Layout};
 use quorum_core::times::Times;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl Hosting {
         let host = identity.fingerprint();
         let hosts = Hosts::of(copy, seat, cluster, host);
         let mut own = None;
-        if hosts.are_in_use() {
+        if hosts.choice.has_hosted_disks() {
             let label = Label {
                 cluster: seat.name.clone(),
                 id: cluster,
@@ -136,25 +136,17 @@ impl Service {
 
     /// What the policy wants, if this node is about to stop. None while the set is changing.
     fn wanted_layout(&self, hosts: &Hosts, stopping: Option<&str>) -> Option<Layout> {
-        if hosts.is_changing || self.seat.without_disk {
+        // A service that has just started has heard from nobody yet.
+        if self.seat.without_disk || !self.has_probed(hosts) {
             return None;
         }
-        let candidates = hosts.candidates().map(|one| {
-            let disk = one.disk.place(self.hosting.cluster);
-            let answers = self.hosting.probes.responds(one.disk.fingerprint);
-            policy::Host {
-                is_witness: one.disk.kind == HostKind::Witness,
-                responds: answers && !hosts.silent.contains(&disk.wwid),
-                is_stopping: one.is_stopping || stopping == Some(&one.disk.host),
-                disk,
-            }
+        let candidates = hosts.candidates().map(|one| hosted::Host {
+            disk: one.disk.place(self.hosting.cluster),
+            is_witness: one.disk.kind == HostKind::Witness,
+            responds: self.hosting.probes.responds(one.disk.fingerprint),
+            is_stopping: one.is_stopping || stopping == Some(&one.disk.host),
         });
-        let candidates: Vec<policy::Host> = candidates.collect();
-        let withdrawn =
-            (hosts.is_stalled && hosts.layout.is_hosted()).then(|| hosts.layout.clone());
-        let wanted = policy::wanted(&hosts.layout, &candidates).or(withdrawn);
-        // A service that has just started has heard from nobody yet.
-        wanted.filter(|_| self.has_probed(hosts))
+        hosts.choice.next(candidates.collect())
     }
 
     fn has_probed(&self, hosts: &Hosts) -> bool {
@@ -168,7 +160,7 @@ impl Service {
         if is_asked || self.people.is_asking() {
             return;
         }
-        let Some(verb) = hosts.verb_for(&layout) else {
+        let Some(verb) = hosts.choice.verb_for(&layout) else {
             return;
         };
         self.hosting.asked = Some((layout, now()));

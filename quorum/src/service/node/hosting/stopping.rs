@@ -64,7 +64,7 @@ impl Service {
                 let wanted = self.wanted_layout(&hosts, Some(&stop.node))?;
                 (wanted.disks.len() > 1 || wanted.disks[0].wwid != wwid).then_some(wanted)
             });
-            let may_move = away.is_some() || hosts.is_changing || !self.has_probed(&hosts);
+            let may_move = away.is_some() || hosts.choice.is_changing() || !self.has_probed(&hosts);
             if may_move && now() < stop.until {
                 if let Some(layout) = away {
                     self.ask_for_layout(&hosts, layout);

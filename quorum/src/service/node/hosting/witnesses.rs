@@ -28,7 +28,7 @@ pub(super) struct Pending {
 
 impl Service {
     pub(in crate::service::node) fn invite_witness(&mut self, ask: Ask, invite: &InviteWitness) {
-        if self.hosting.own.is_none() || !self.hosts().layout.is_hosted() {
+        if self.hosting.own.is_none() || !self.hosts().choice.is_the_owners() {
             let what = "this cluster uses shared quorum disks, so a witness would have no vote";
             let next = "qctl cluster disk --help   (how to add shared disks)";
             return ask.reply.fail(Problem::new(code::REFUSED, what, next));

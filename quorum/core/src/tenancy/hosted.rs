@@ -1,0 +1,305 @@
+//! Which hosted disks vote, and which are spares. Nodes and witnesses host them, and the owner applies the choice.
+//!
+//! | machines with a disk | the set |
+//! |---|---|
+//! | one or two | the disk of one node, because a set of two would fail twice as often |
+//! | three or more | three disks, witnesses first; five if an operator has chosen five |
+//!
+//! A voting disk that does not respond is not replaced here: the owner gives it time to return before a spare takes
+//! its place.
+
+use super::custody::{Guard, Guards};
+use crate::change::Verb;
+use crate::views::{Cluster, DiskPlace, DiskSet};
+use std::cmp::Reverse;
+
+/// More spares add nothing, and the owner writes the log to each.
+const SPARES_MAX: usize = 2;
+
+/// A node or a witness.
+#[derive(Clone, Debug)]
+pub struct Host {
+    /// The disk that it hosts.
+    pub disk: DiskPlace,
+    /// It is no node.
+    pub is_witness: bool,
+    /// Its disk answered the last probe.
+    pub responds: bool,
+    /// It is paused or leaving, so its machine may be switched off soon.
+    pub is_stopping: bool,
+}
+
+/// Disks that vote, and spares.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Layout {
+    /// They vote.
+    pub disks: Vec<DiskPlace>,
+    /// The owner keeps them current.
+    pub spares: Vec<DiskPlace>,
+}
+
+/// Tells a hosted disk from a shared one.
+pub type IsHosted = fn(&DiskPlace) -> bool;
+
+/// The choice that one copy of the database records, and what follows from it.
+#[derive(Clone, Debug)]
+pub struct Choice {
+    layout: Layout,
+    /// The disks that a change leads to.
+    coming: Vec<DiskPlace>,
+    /// A change is wanted that waits for a disk which does not respond.
+    is_stalled: bool,
+    /// The world-wide names of the disks to which the owner cannot write.
+    silent: Vec<String>,
+    is_hosted: IsHosted,
+    guards: Guards,
+}
+
+impl Choice {
+    /// `first` is the disk on which the cluster was created. The database does not record how that one is called.
+    #[must_use]
+    pub fn of(cluster: &Cluster, first: DiskPlace, is_hosted: IsHosted) -> Self {
+        let single = || DiskSet::of(vec![cluster.came_to.clone().unwrap_or(first)]);
+        let set = cluster.disks.clone().unwrap_or_else(single);
+        // A hosted disk that stopped responding before it got its vote must not block every later change.
+        let added = set.wanted.iter().filter(|disk| !set.counts(&disk.wwid));
+        let stalled = added.filter(|disk| !set.responds(&disk.wwid) && is_hosted(disk));
+        let stalled: Vec<&DiskPlace> = stalled.collect();
+        let is_stalled = set.next.is_empty() && !stalled.is_empty();
+        let coming = set.wanted.iter().chain(&set.next).chain(&cluster.next_disk);
+        let spares = set.spares.iter().filter(|disk| !set.counts(&disk.wwid));
+        let spares = stalled.into_iter().chain(spares).take(DiskSet::SPARES_MAX);
+        Self {
+            layout: Layout {
+                disks: set.present.clone(),
+                spares: spares.cloned().collect(),
+            },
+            coming: coming.cloned().collect(),
+            is_stalled,
+            silent: set.silent,
+            is_hosted,
+            guards: Guards::ALL_ON,
+        }
+    }
+
+    /// The same with a guard off, for tests.
+    #[must_use]
+    pub const fn with_guards(mut self, guards: Guards) -> Self {
+        self.guards = guards;
+        self
+    }
+
+    /// The disks that vote now, and the spares.
+    #[must_use]
+    pub const fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    /// A change of the set is wanted or under way, and can go on.
+    #[must_use]
+    pub const fn is_changing(&self) -> bool {
+        !self.coming.is_empty() && !self.is_stalled
+    }
+
+    /// Whether the cluster uses any hosted disk.
+    #[must_use]
+    pub fn has_hosted_disks(&self) -> bool {
+        let Layout { disks, spares } = &self.layout;
+        let mut named = disks.iter().chain(spares).chain(&self.coming);
+        named.any(self.is_hosted)
+    }
+
+    /// Whether the owner chooses: every voting disk is hosted. Any other set was made by an operator.
+    #[must_use]
+    pub fn is_the_owners(&self) -> bool {
+        let disks = &self.layout.disks;
+        !disks.is_empty() && disks.iter().all(self.is_hosted)
+    }
+
+    /// The layout to change to; none if the present one stays or is changing. Earlier hosts win ties.
+    #[must_use]
+    pub fn next(&self, mut hosts: Vec<Host>) -> Option<Layout> {
+        if self.is_changing() || !self.is_the_owners() {
+            return None;
+        }
+        for host in &mut hosts {
+            host.responds &= !self.silent.contains(&host.disk.wwid);
+            host.is_stopping &= self.guards.stands(Guard::DecisionMovesFirst);
+        }
+        let withdrawn = || self.is_stalled.then(|| self.layout.clone());
+        self.best(&hosts).or_else(withdrawn)
+    }
+
+    /// The change that leads to this layout.
+    #[must_use]
+    pub fn verb_for(&self, layout: &Layout) -> Option<Verb> {
+        Some(Verb::WantDisks {
+            disks: layout.disks.clone(),
+            spares: layout.spares.clone(),
+            present: self.layout.disks.first()?.clone(),
+        })
+    }
+
+    /// The best layout for these hosts, if that is not the present one.
+    fn best(&self, hosts: &[Host]) -> Option<Layout> {
+        let present = &self.layout;
+        let votes = |host: &Host| find(&present.disks, &host.disk).is_some();
+        let is_spare = |host: &Host| find(&present.spares, &host.disk).is_some();
+        let mut usable: Vec<&Host> = hosts.iter().filter(|h| h.responds || votes(h)).collect();
+        let size = match (present.disks.len(), usable.len(), hosts.len()) {
+            (5, 5.., _) => 5,
+            // Shrinking gains nothing while a machine that could fill the gap is only off.
+            (5, _, 5..) | (3.., ..3, 3..) => return None,
+            (_, 3.., _) if self.guards.stands(Guard::ThreeMachinesVote) => 3,
+            _ => 1,
+        };
+        if size == 1 {
+            // A lone witness would be a third machine that everything depends on.
+            usable.retain(|host| !host.is_witness);
+            let is_shrinking = present.disks.len() > 1;
+            usable.sort_by_key(|h| (is_shrinking && !h.responds, h.is_stopping, !votes(h)));
+        } else {
+            usable.sort_by_key(|h| (h.is_stopping, Reverse(h.is_witness), !votes(h), !h.responds));
+        }
+        // A disk keeps the name under which it is recorded.
+        let recorded = |host: &Host| {
+            let known =
+                find(&present.disks, &host.disk).or_else(|| find(&present.spares, &host.disk));
+            known.unwrap_or(&host.disk).clone()
+        };
+        let disks: Vec<DiskPlace> = usable.get(..size)?.iter().map(|h| recorded(h)).collect();
+        let others = hosts.iter().filter(|h| find(&disks, &h.disk).is_none());
+        let mut others: Vec<&Host> = others
+            .filter(|h| h.responds || votes(h) || is_spare(h))
+            .collect();
+        others.sort_by_key(|h| (!h.responds, !is_spare(h)));
+        let shared = present.spares.iter().filter(|disk| !(self.is_hosted)(disk));
+        let hosted = others.into_iter().take(SPARES_MAX).map(recorded);
+        let spares: Vec<DiskPlace> = shared.cloned().chain(hosted).collect();
+        let same = |new: &[DiskPlace], old: &[DiskPlace]| {
+            new.len() == old.len() && new.iter().all(|disk| find(old, disk).is_some())
+        };
+        let stays = same(&disks, &present.disks) && same(&spares, &present.spares);
+        (!stays).then_some(Layout { disks, spares })
+    }
+}
+
+fn find<'a>(disks: &'a [DiskPlace], disk: &DiskPlace) -> Option<&'a DiskPlace> {
+    disks.iter().find(|one| one.wwid == disk.wwid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Choice, Cluster, DiskPlace, DiskSet, Host, Layout};
+
+    /// Capital letters are witnesses, digits are shared disks.
+    fn place(letter: char) -> DiskPlace {
+        DiskPlace::new(letter.to_string(), letter.to_string(), None)
+    }
+
+    fn choice(set: DiskSet) -> Choice {
+        let cluster = Cluster {
+            disks: Some(set),
+            ..Cluster::default()
+        };
+        let is_hosted = |disk: &DiskPlace| !disk.wwid.starts_with(char::is_numeric);
+        Choice::of(&cluster, place('0'), is_hosted)
+    }
+
+    fn wanted(layout: &Layout, hosts: &[Host]) -> Option<Layout> {
+        let set = DiskSet {
+            spares: layout.spares.clone(),
+            ..DiskSet::of(layout.disks.clone())
+        };
+        choice(set).next(hosts.to_vec())
+    }
+
+    fn host(word: &str) -> Host {
+        Host {
+            disk: place(word.chars().next().unwrap()),
+            is_witness: word.starts_with(char::is_uppercase),
+            responds: !word.contains('-'),
+            is_stopping: word.contains('!'),
+        }
+    }
+
+    /// Layouts read `disks+spares`. After a host, `-` says that it does not respond and `!` that it is stopping.
+    fn next(layout: &str, hosts: &str) -> Option<String> {
+        let (disks, spares) = layout.split_once('+').unwrap();
+        let present = Layout {
+            disks: disks.chars().map(place).collect(),
+            spares: spares.chars().map(place).collect(),
+        };
+        let hosts: Vec<Host> = hosts.split(' ').map(host).collect();
+        let next = wanted(&present, &hosts)?;
+        assert_eq!(wanted(&next, &hosts), None, "{layout} does not settle");
+        let letters = |disks: &[DiskPlace]| {
+            let mut letters: Vec<&str> = disks.iter().map(|disk| disk.wwid.as_str()).collect();
+            letters.sort_unstable();
+            letters.concat()
+        };
+        Some(format!(
+            "{}+{}",
+            letters(&next.disks),
+            letters(&next.spares)
+        ))
+    }
+
+    #[test]
+    fn a_change_is_left_alone_unless_it_waits_for_a_silent_disk() {
+        let hosts = || ["a", "b", "W"].map(host).to_vec();
+        let mut set = DiskSet::of(vec![place('a')]);
+        set.wanted = "abW".chars().map(place).collect();
+        assert_eq!(choice(set.clone()).next(hosts()), None);
+        set.silent = vec!["W".into()];
+        let withdrawn = choice(set).next(hosts()).unwrap();
+        assert_eq!(withdrawn.disks, [place('a')]);
+    }
+
+    #[test]
+    fn each_layout_leads_to_the_one_that_its_machines_allow() {
+        for (layout, hosts, expected) in [
+            ("a+", "a", None),
+            ("a+", "a b-", None),
+            ("a+", "a b", Some("a+b")),
+            ("a+", "a W", Some("a+W")),
+            ("a+b", "a b-", None),
+            // A planned stop moves the decision, if there is somewhere to move it.
+            ("a+b", "a! b", Some("b+a")),
+            ("b+a", "a b", None),
+            ("a+b", "a! b-", None),
+            ("a+b", "a! b!", None),
+            ("a+W", "a! W", None),
+            // Three machines.
+            ("a+b", "a b W-", None),
+            ("a+b", "a b W", Some("Wab+")),
+            ("a+b", "a b c", Some("abc+")),
+            ("Wab+", "a! b W-", None),
+            ("abc+", "a b c W", Some("Wab+c")),
+            ("abc+", "a b- c W", Some("Wac+b")),
+            ("Wab+c", "a! b c W", Some("Wbc+a")),
+            ("Wab+c", "a b c W-", None),
+            ("abc+", "a b c d e f", Some("abc+de")),
+            // Machines that are removed.
+            ("Wab+c", "b c W", Some("Wbc+")),
+            ("Wab+c", "b c- W", None),
+            ("Wab+", "a b", Some("a+b")),
+            ("Wab+", "a- b", Some("b+a")),
+            ("Wab+", "b W", Some("b+W")),
+            ("a+b", "b", Some("b+")),
+            // What an operator has chosen.
+            ("abcde+", "a b c d e", None),
+            ("abcde+", "a b c d f", Some("abcdf+")),
+            ("abcde+", "a b c d", Some("abc+d")),
+            ("1+", "a b W", None),
+            ("ab1+", "a b W", None),
+            ("a+1", "a b", Some("a+1b")),
+        ] {
+            assert_eq!(
+                next(layout, hosts).as_deref(),
+                expected,
+                "{layout}: {hosts}"
+            );
+        }
+    }
+}
