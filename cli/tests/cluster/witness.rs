@@ -95,6 +95,24 @@ fn a_planned_stop_moves_the_decision_to_the_other_node() {
 }
 
 #[test]
+fn an_eviction_moves_the_decision_first_and_a_dry_run_does_not() {
+    let world = two_nodes();
+    settles_on(&world, "a", &["a"]);
+    world.run("b", &["node", "pause", "a", "--dry-run"]).done();
+    assert_eq!(hosted(&world, "b")["decides_alone"], "a");
+    // So b becomes the owner, and the disk of a decides again.
+    world.run("a", &["node", "leave"]).done();
+    world.run("a", &["cluster", "start"]).done();
+    settles_on(&world, "b", &["b"]);
+    world.run("b", &["node", "pause", "b"]).done();
+    settles_on(&world, "b", &["a"]);
+    world.run("b", &["node", "resume", "b"]).done();
+    world.run("b", &["node", "evict", "a", "--yes"]).done();
+    world.kill_host("a");
+    world.run("b", &["config", "set", "apps/x=1"]).done();
+}
+
+#[test]
 fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
     let world = two_nodes();
     join_witness(&world, "c", &world.invite("a", &["--witness"])).done();

@@ -1,4 +1,4 @@
-//! Before the node whose disk decides alone is paused or leaves, the decision moves to another node's disk.
+//! Before the node whose disk decides alone is paused, leaves or is evicted, the decision moves to another node's disk.
 //!
 //! The request waits for that, because its sender may switch the machine off as soon as it is answered, and a node
 //! that has left no longer follows the log.
@@ -7,6 +7,7 @@ use crate::host::now;
 use crate::service::admin::Ask;
 use crate::service::node::Service;
 use crate::service::node::changes::Goal;
+use crate::service::node::dry_run::only_looks;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
 use std::time::Duration;
@@ -31,10 +32,13 @@ impl Service {
         verb: Verb,
         goal: Option<Goal>,
     ) {
-        let (Verb::PauseNode { node, .. } | Verb::LeaveNode { node }) = &verb else {
+        let (Verb::PauseNode { node, .. }
+        | Verb::LeaveNode { node }
+        | Verb::EvictNode { node, yes: true }) = &verb
+        else {
             return self.make(ask, verb, goal, Vec::new());
         };
-        if self.decides_alone().is_none_or(|disk| disk.host != *node) {
+        if only_looks(&ask) || self.decides_alone().is_none_or(|disk| disk.host != *node) {
             return self.make(ask, verb, goal, Vec::new());
         }
         // A move would change the position that `--if` names. The owner makes it after the change then.
