@@ -543,6 +543,8 @@ const DISKS: &[(disks::Guard, Witness)] = &[
         disks::Guard::LooksNeedAMajority,
         Script("a_record_on_one_disk_is_done_only_with_the_next_epoch"),
     ),
+    (disks::Guard::DecisionMovesFirst, Seed(9)),
+    (disks::Guard::ThreeMachinesVote, Seed(9)),
 ];
 
 /// What comes out of the scripts that the environment names, without each of the guards, or without one: for who writes them.

@@ -4,7 +4,8 @@
 
 use quorum_core::node::Guards;
 use quorum_sim::cluster::{
-    Report, lives, lives_on_the_way, lives_with_sets, one_fault, run, seeds_with_sets,
+    Report, lives, lives_on_the_way, lives_with_sets, one_fault, run, seeds_with_hosted_disks,
+    seeds_with_sets,
 };
 use std::collections::BTreeMap;
 
@@ -42,6 +43,31 @@ fn sets_keep_their_promises_and_heal() {
         let count = counts.get(what).copied().unwrap_or(0);
         assert!(
             count >= seeds as u64,
+            "{what}: {count} times in {seeds} clusters"
+        );
+    }
+}
+
+#[test]
+fn hosted_disks_keep_their_promises_and_survive_the_loss_of_a_machine() {
+    let (first, seeds) = (number("SEED").unwrap_or(0), number("SEEDS").unwrap_or(8));
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+    for seed in seeds_with_hosted_disks(first as u64).take(seeds) {
+        let report = holds(&format!("seed {seed}"), |tells| {
+            run(seed, Guards::default(), tells)
+        });
+        for (what, count) in report.counts {
+            *counts.entry(what).or_default() += count;
+        }
+    }
+    for what in [
+        "owner: other hosted disks",
+        "fault: witness dies",
+        "fault: a machine is lost for good",
+    ] {
+        let count = counts.get(what).copied().unwrap_or(0);
+        assert!(
+            count * 2 >= seeds as u64,
             "{what}: {count} times in {seeds} clusters"
         );
     }

@@ -43,7 +43,9 @@ impl QuorumDisk {
 impl World {
     /// Does this disk leave the host without an answer?
     pub(super) fn is_silent(&self, disk: usize, number: u8) -> bool {
-        self.silent.contains(&number) || self.disks[disk].silent.contains(&number)
+        self.silent.contains(&number)
+            || self.disks[disk].silent.contains(&number)
+            || self.is_out_of_reach(disk, number)
     }
 
     /// Every disk answers everybody.

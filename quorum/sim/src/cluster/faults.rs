@@ -265,11 +265,17 @@ impl World {
     pub(super) fn invite(&mut self, on: u8) {
         let outside = self.all().into_iter().find(|number| !self.belongs(*number));
         let Some(number) = outside else { return };
-        if self.people.invited.values().any(|one| *one == number) {
+        if self.people.invited.values().any(|one| *one == number) || self.needs_disk_of(number) {
             return;
         }
         // Whatever it was before, it has been cleared away.
         self.kill(number);
+        if let Some(disk) = self
+            .disk_of(number)
+            .filter(|disk| !self.is_still_the_first(*disk))
+        {
+            self.wipe(disk);
+        }
         self.host(number).files = [Copy::default()].into();
         if let Some(ticket) = self.ask_for(on, admission(number)) {
             self.count("operator: invite");

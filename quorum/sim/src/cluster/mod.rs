@@ -16,6 +16,7 @@
 //! | what a host is beside its node | `host`, `monitors` |
 //! | what a node's custody orders of its disks; the driver of arbitration, and that of the log | `slots`; `contender`, `writer` |
 //! | the disks; sets of them | `disks`; `sets` |
+//! | disks that nodes and witnesses host | `hosted` |
 //! | a cluster that is begun anew on another disk | `recovery` |
 //! | hosts that no network leads to | `cables` |
 //! | the log on the disk, and what is in it | `log`, `truth` |
@@ -42,6 +43,7 @@ mod first;
 mod growth;
 mod guests;
 mod host;
+mod hosted;
 mod log;
 mod monitors;
 mod one_fault;
@@ -67,6 +69,6 @@ pub use growth::{Cost, Growth};
 pub use guests::GuestScript;
 pub use guests::{lives_with_guests, run_with_guests};
 pub use one_fault::{lives, lives_on_the_way, lives_with_sets, one_fault};
-pub use plan::{Report, run, run_on_an_honest_disk, seeds_with_sets};
+pub use plan::{Report, run, run_on_an_honest_disk, seeds_with_hosted_disks, seeds_with_sets};
 pub use transitions::transitions;
 pub use world::World;

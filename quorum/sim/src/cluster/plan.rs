@@ -27,6 +27,8 @@ const GRANTS_COME_AGAIN: u64 = 64;
 const GOES_PLACES: u64 = 8;
 /// In one world of as many it has sets of them.
 const HAS_SETS: u64 = 2;
+/// In one world of so many nodes and witnesses host the disks, and in which of them.
+const HOSTS_DISKS: (u64, u64) = (16, 9);
 /// Cables have numbers of their own, whatever the seed is.
 const CABLES: u64 = 0x6361_626c_6573;
 /// So many leases long things go wrong.
@@ -91,6 +93,15 @@ pub fn seeds_with_sets(from: u64) -> impl Iterator<Item = u64> {
     (from..).filter(|seed| seed % GOES_PLACES == HAS_SETS)
 }
 
+/// The seeds from this one on whose nodes and witnesses host the quorum disks.
+pub fn seeds_with_hosted_disks(from: u64) -> impl Iterator<Item = u64> {
+    (from..).filter(|seed| hosts_disks(*seed))
+}
+
+const fn hosts_disks(seed: u64) -> bool {
+    seed % HOSTS_DISKS.0 == HOSTS_DISKS.1
+}
+
 fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     // In some worlds a memory goes wrong now and then. They draw from numbers of their own: the other worlds know nothing of it.
     let mut memory = Rng(!seed);
@@ -102,6 +113,9 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     let mut way = Rng(seed.rotate_left(32));
     world.goes_places = seed % GOES_PLACES == GOES_PLACES - 1;
     let has_sets = seed % GOES_PLACES == HAS_SETS;
+    if hosts_disks(seed) {
+        world.host_disks();
+    }
     // And for those in which cables are pulled out.
     let mut cables = Rng(seed.rotate_left(16) ^ CABLES);
     let pulls = cables.chance(250);
@@ -116,7 +130,10 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
             let one = 1 + memory.below(world.hosts.len() as u64);
             world.spoil_memory(u8::try_from(one).unwrap_or(1));
         }
-        if has_sets {
+        if hosts_disks(seed) {
+            world.vary_witnesses(&mut way);
+            world.vary_set(&mut way);
+        } else if has_sets {
             world.vary_set(&mut way);
         } else if world.goes_places {
             world.wander(&mut way);
@@ -130,6 +147,9 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     heal(&mut world);
     if !world.is_broken() {
         Checkers::finish(&mut world);
+    }
+    if hosts_disks(seed) && !world.is_broken() {
+        lose_a_machine(&mut world, &mut way);
     }
     Report::of(world)
 }
@@ -210,6 +230,53 @@ fn heal(world: &mut World) {
     }
 }
 
+/// A healed cluster on hosted disks loses one machine for good. Where it has only two, that one is paused first.
+fn lose_a_machine(world: &mut World, rng: &mut Rng) {
+    let all = world.all();
+    clear(world, &all);
+    world.run(world.times.lease);
+    heal(world);
+    let takes_part = |number: &u8| {
+        matches!(
+            world.hosts[number].standing,
+            Standing::Member | Standing::Owner
+        )
+    };
+    let nodes = all
+        .into_iter()
+        .filter(|number| world.belongs(*number))
+        .filter(takes_part);
+    let nodes: Vec<u8> = nodes.collect();
+    let witnesses = world.hosted.iter().flat_map(|hosted| &hosted.witnesses);
+    let machines: Vec<u8> = nodes.iter().chain(witnesses).copied().collect();
+    if nodes.len() < 2 || !Checkers::is_well(world) {
+        return;
+    }
+    let lost = pick(rng, &machines);
+    if machines.len() == 2 {
+        let node = node_name(lost);
+        world.ask_for(lost, Verb::PauseNode { node, keep: false });
+        world.run(world.times.lease);
+        recovers(world);
+    }
+    let (Some(disk), Some(left)) = (
+        world.disk_of(lost),
+        nodes.iter().find(|node| **node != lost),
+    ) else {
+        return;
+    };
+    world.befalls("fault: a machine is lost for good", |world| {
+        world.switch_off(lost, disk);
+    });
+    world.ask(*left);
+    let (bound, step) = (settles(&world.times, true), world.times.lease / 4);
+    let is_answered = |world: &World| world.people.open.is_empty().then_some(());
+    if get_somewhere(world, bound, step, is_answered).is_none() && !world.is_broken() {
+        let text = format!("the machines {machines:?} take no change without {lost}");
+        world.checkers.blame(world.now, text);
+    }
+}
+
 /// Nothing is wrong with any host, the network or the disk any more.
 pub(super) fn mend(world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
@@ -225,7 +292,10 @@ pub(super) fn mend(world: &mut World) {
             host.stalled_until = Some(Instant::ZERO);
             world.resume(*number);
         }
-        if world.hosts[number].has_had_a_copy() || world.belongs(*number) {
+        if world.hosts[number].has_had_a_copy()
+            || world.belongs(*number)
+            || world.needs_disk_of(*number)
+        {
             world.join(*number);
         }
     }

@@ -25,7 +25,7 @@ use quorum_core::views::{DiskPlace, DiskSet};
 /// A world has at most this many disks: `wwid-1` and so on.
 const DISKS_MAX: u64 = 7;
 
-fn place(wwid: &str) -> DiskPlace {
+pub(super) fn place(wwid: &str) -> DiskPlace {
     DiskPlace::new(wwid.to_owned(), format!("/dev/{wwid}"), None)
 }
 
@@ -38,7 +38,7 @@ pub(super) fn wish(disks: &[&str], spares: &[&str]) -> Verb {
     }
 }
 
-fn index(rng: &mut Rng, len: usize) -> usize {
+pub(super) fn index(rng: &mut Rng, len: usize) -> usize {
     usize::try_from(rng.below(len as u64)).unwrap_or(0)
 }
 
@@ -99,15 +99,20 @@ impl World {
         self.disks[disk].silent = silent;
     }
 
-    /// May one more disk be wiped without that a majority is lost for good?
-    fn survives_a_wipe(&self, wiped: usize) -> bool {
+    /// Would some node take this disk for a new one, if it were wiped?
+    pub(super) fn is_still_the_first(&self, disk: usize) -> bool {
         // A real node has a copy of the first owner's epoch from its admission on. Here all begin with that of the creation, and
         // would take an empty log for the log of a cluster that has not begun.
         let is_founder = |host: &Host| {
             let is_founding = |file: &Copy| file.database().epochs().len() == 1;
             host.set.is_none() && host.files.iter().any(is_founding)
         };
-        if wiped == 0 && self.hosts.values().any(is_founder) {
+        disk == 0 && self.hosts.values().any(is_founder)
+    }
+
+    /// May one more disk be wiped without that a majority is lost for good?
+    fn survives_a_wipe(&self, wiped: usize) -> bool {
+        if self.is_still_the_first(wiped) {
             return false;
         }
         let has_log = |disk: usize| {
@@ -126,8 +131,8 @@ impl World {
         let disk = voters[index(rng, voters.len())];
         let has_few = voters.len() == 1 && rng.chance(50);
         match rng.below(200) {
-            _ if has_few => self.want_set(rng, on),
-            0 | 1 => self.want_set(rng, on),
+            // Among hosted disks the owner chooses.
+            draw if (has_few || draw < 2) && self.hosted.is_none() => self.want_set(rng, on),
             2..=25 => {
                 let those = if rng.chance(300) { all } else { vec![on] };
                 self.befalls("fault: one silent disk", |world| {

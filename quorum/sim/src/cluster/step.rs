@@ -71,6 +71,8 @@ pub(super) enum Step {
     AskAgain(u64),
     /// libvirt on this host takes the next step of a migration.
     Libvirt(u8),
+    /// The owner looks at the hosted disks.
+    Choose,
 }
 
 impl Step {
@@ -95,6 +97,7 @@ impl Step {
             | Self::Effect(_)
             | Self::Seat { .. }
             | Self::Libvirt(_)
+            | Self::Choose
             | Self::AskAgain(_) => None,
         }
     }

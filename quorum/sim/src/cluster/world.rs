@@ -73,6 +73,8 @@ pub struct World {
     pub(super) goes_places: bool,
     /// Somebody has wanted a set of them.
     pub(super) has_set: bool,
+    /// None where the disks are shared ones.
+    pub(super) hosted: Option<super::hosted::Hosted>,
     pub(super) truth: Truth,
     /// No disk answers any of these hosts.
     pub(super) silent: BTreeSet<u8>,
@@ -148,6 +150,7 @@ impl World {
             kept_disk: Vec::new(),
             goes_places: false,
             has_set: false,
+            hosted: None,
             truth: Truth::new(log),
             silent: BTreeSet::new(),
             tokens: 0,
@@ -335,6 +338,7 @@ impl World {
             }
             Step::AskAgain(ticket) => self.ask_again(ticket),
             Step::Libvirt(number) => self.libvirt_goes_on(number),
+            Step::Choose => self.choose_disks(),
             Step::Monitors(..)
             | Step::Found(..)
             | Step::Disk { .. }
@@ -493,6 +497,9 @@ impl World {
         host.held_back.clear();
         host.slots.all.clear();
         host.life += 1;
+        if let Some(disk) = self.disk_of(number) {
+            self.disks[disk].unit.lose_power();
+        }
         self.note_transition(number);
         for other in self.hosts.keys().copied().collect::<Vec<_>>() {
             if other != number {

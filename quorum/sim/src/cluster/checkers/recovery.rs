@@ -2,6 +2,7 @@
 
 use crate::cluster::World;
 use crate::cluster::first::node_name;
+use crate::cluster::host::Host;
 use quorum_core::database::{Database, Value};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
@@ -16,6 +17,12 @@ fn has_left(world: &World, number: u8) -> bool {
 
 /// Every node is at the quorum disk, and nobody waits for another one.
 fn is_left_behind(world: &World) -> Option<String> {
+    let runs = |machine| world.hosts.get(&machine).is_none_or(Host::is_awake);
+    if let Some((_, layout)) = world.next_layout(&world.truth.database, runs) {
+        return Some(format!(
+            "the owner has not chosen {layout:?} after everything was healed"
+        ));
+    }
     if let Some(set) = &world.truth.database.views().cluster.disks {
         return super::sets::is_unsettled(world, set);
     }

@@ -1,0 +1,178 @@
+//! Clusters without shared storage: each node hosts a quorum disk, and so do up to two witnesses.
+//!
+//! A node's disk answers while its service runs and the network leads there and back. The owner applies the shipped
+//! [`Choice`], by probes that may be a second old.
+//!
+//! | fault | what it is |
+//! |---|---|
+//! | all that befalls a node | befalls its disk too |
+//! | witness dies | its disk answers nobody until it is mended |
+//! | witness joins, is removed | as people want it |
+//!
+//! What does not happen: a machine is cleared away while the set still names its disk.
+
+use super::World;
+use super::disks::QuorumDisk;
+use super::first::node_name;
+use super::log::Port;
+use super::sets::{index, place};
+use super::step::Step;
+use crate::rng::Rng;
+use quorum_core::database::Database;
+use quorum_core::tenancy::hosted::{Choice, Host, Layout};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Machines have the numbers of their disks. These two are no nodes.
+const WITNESSES: [u8; 2] = [6, 7];
+/// From one look of the owner to the next.
+const LOOK: Duration = Duration::from_millis(100);
+/// The owner has new probes at one look of so many.
+const PROBES_EVERY: u64 = 10;
+
+/// The machines with a disk, in a world that has such disks.
+#[derive(Default)]
+pub(super) struct Hosted {
+    /// Those that the cluster has admitted.
+    pub(super) witnesses: BTreeSet<u8>,
+    /// The machines that answered the last probes.
+    responding: BTreeSet<u8>,
+    looks: u64,
+}
+
+fn wwid(machine: u8) -> String {
+    format!("wwid-{machine}")
+}
+
+impl World {
+    /// Every machine gets a disk. That of the first node is the quorum disk already.
+    pub(super) fn host_disks(&mut self) {
+        for machine in self.all().into_iter().skip(1).chain(WITNESSES) {
+            let disk = QuorumDisk::new(wwid(machine), Port::empty(), self.all());
+            self.disks.push(disk);
+        }
+        // Such a disk flushes before it answers.
+        self.keeps_writes = true;
+        self.hosted = Some(Hosted::default());
+        self.later(LOOK, Step::Choose);
+    }
+
+    pub(super) fn disk_of(&self, machine: u8) -> Option<usize> {
+        self.hosted.as_ref()?;
+        self.disk_named(&wwid(machine))
+    }
+
+    /// Is this a hosted disk that the node cannot reach?
+    pub(super) fn is_out_of_reach(&self, disk: usize, number: u8) -> bool {
+        if self.hosted.is_none() {
+            return false;
+        }
+        match self.hosts.iter().nth(disk) {
+            Some((machine, _)) if *machine == number => false,
+            Some((machine, host)) => {
+                let passes = |from, to| self.network.passes(from, to);
+                !(host.is_awake() && passes(number, *machine) && passes(*machine, number))
+            }
+            None => self.unplugged.contains(&number),
+        }
+    }
+
+    /// Does the cluster use the disk of this machine, or want it?
+    pub(super) fn needs_disk_of(&self, machine: u8) -> bool {
+        let set = self.truth.database.views().cluster.disks.as_ref();
+        let is_named = set.map_or(machine == 1, |set| set.place(&wwid(machine)).is_some());
+        self.hosted.is_some() && is_named
+    }
+
+    /// What a node with this copy would change, when these machines respond.
+    pub(super) fn next_layout(
+        &self,
+        copy: &Database,
+        responds: impl Fn(u8) -> bool,
+    ) -> Option<(Choice, Layout)> {
+        let views = copy.views();
+        let nodes = self.hosts.keys().filter_map(|number| {
+            let node = views.nodes.get(&node_name(*number));
+            let node = node.filter(|node| !node.evicted)?;
+            Some((*number, node.paused || node.leaving))
+        });
+        let witnesses = self.hosted.as_ref()?.witnesses.iter();
+        let machines = nodes.chain(witnesses.map(|machine| (*machine, false)));
+        let hosts = machines.map(|(machine, is_stopping)| Host {
+            disk: place(&wwid(machine)),
+            is_witness: WITNESSES.contains(&machine),
+            responds: responds(machine),
+            is_stopping,
+        });
+        let choice = Choice::of(&views.cluster, place(&wwid(1)), |_| true);
+        let choice = choice.with_guards(self.guards.disks);
+        let layout = choice.next(hosts.collect())?;
+        Some((choice, layout))
+    }
+
+    /// The owner looks at the machines, and asks for the set that suits them.
+    pub(super) fn choose_disks(&mut self) {
+        self.later(LOOK, Step::Choose);
+        let Some(owner) = self.owner().filter(|owner| self.hosts[owner].is_awake()) else {
+            return;
+        };
+        let machines = self.all().into_iter().chain(WITNESSES);
+        let answers = |disk| !self.is_silent(disk, owner);
+        let responding = machines.filter(|machine| self.disk_of(*machine).is_some_and(answers));
+        let responding: BTreeSet<u8> = responding.collect();
+        let Some(hosted) = &mut self.hosted else {
+            return;
+        };
+        if hosted.looks.is_multiple_of(PROBES_EVERY) {
+            hosted.responding = responding;
+        }
+        hosted.looks += 1;
+        let probed = hosted.responding.clone();
+        let node = self.hosts[&owner].node.as_ref();
+        let next = node.and_then(|node| {
+            self.next_layout(node.copy().database(), |machine| probed.contains(&machine))
+        });
+        let Some(verb) = next.and_then(|(choice, layout)| choice.verb_for(&layout)) else {
+            return;
+        };
+        self.tell(owner, || format!("chooses {verb:?}"));
+        if let Some(ticket) = self.ask_for(owner, verb) {
+            self.count("owner: other hosted disks");
+            // Nobody waits for the answer: the next look asks again.
+            self.people.open.remove(&ticket);
+        }
+    }
+
+    /// Witnesses come, go and fail.
+    pub(super) fn vary_witnesses(&mut self, rng: &mut Rng) {
+        let witness = WITNESSES[index(rng, WITNESSES.len())];
+        let (Some(disk), Some(hosted)) = (self.disk_of(witness), &mut self.hosted) else {
+            return;
+        };
+        let is_admitted = hosted.witnesses.contains(&witness);
+        match rng.below(400) {
+            0 | 1 if !is_admitted => {
+                hosted.witnesses.insert(witness);
+                self.befalls("operator: witness joins", |_| ());
+            }
+            2..=4 if is_admitted => {
+                hosted.witnesses.remove(&witness);
+                self.befalls("operator: witness is removed", |_| ());
+            }
+            5..=24 if is_admitted => self.befalls("fault: witness dies", |world| {
+                world.switch_off(witness, disk);
+            }),
+            _ => {}
+        }
+    }
+
+    /// A node or a witness loses its power.
+    pub(super) fn switch_off(&mut self, machine: u8, disk: usize) {
+        if self.hosts.contains_key(&machine) {
+            return self.kill(machine);
+        }
+        let all = self.all();
+        self.disks[disk].silent.extend(all);
+        self.disks[disk].unit.lose_power();
+    }
+}
