@@ -255,16 +255,18 @@ impl Create {
             .plan_mirrors(&self.change.host, &self.group, &mut settings)?;
         let new = CreateGroup {
             resources: self.parts.resources()?,
-            group: self.group,
+            group: self.group.clone(),
             settings,
         };
-        if let Some(source) = self.parts.vm.first().filter(|_| !self.change.is_dry_run()) {
-            super::guest::take_from_libvirt(source)?;
-        }
+        let guest = self.parts.vm.first().filter(|_| !self.change.is_dry_run());
+        super::guest::take_from_libvirt(guest.map(String::as_str), || self.create(context, &new))
+    }
+
+    fn create(&self, context: &mut Context, new: &CreateGroup) -> Result<Exit, Failure> {
         if !self.parts.is_replicated() || self.change.is_dry_run() || !self.change.is_patient() {
-            return self.change.make(context, &new);
+            return self.change.make(context, new);
         }
-        let mut changed = self.change.ask(context, &new)?;
+        let mut changed = self.change.ask(context, new)?;
         let (host, within) = (&self.change.host, self.change.within());
         changed
             .remarks

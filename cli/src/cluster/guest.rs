@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::config::pair;
 use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, Outcome};
 use crate::text_file;
 use quorum::kinds::Trouble;
 use quorum::kinds::vm::{self, Definition};
@@ -59,9 +59,25 @@ pub(super) fn typed(
     Ok((definition, parameters))
 }
 
-/// From now on only the cluster starts a guest that was taken from libvirt.
-pub(super) fn take_from_libvirt(source: &str) -> Result<(), Failure> {
-    libvirts(source).map_or(Ok(()), |name| vm::disable_autostart(name).map_err(wrong))
+/// Creates the group of a guest. If that is libvirt's, only the cluster starts it from now on, unless nothing is created.
+pub(super) fn take_from_libvirt(
+    source: Option<&str>,
+    create: impl FnOnce() -> Result<Exit, Failure>,
+) -> Result<Exit, Failure> {
+    let Some(name) = source.and_then(libvirts) else {
+        return create();
+    };
+    let had_autostart = vm::has_autostart(name);
+    vm::disable_autostart(name).map_err(wrong)?;
+    create().map_err(|mut failure| {
+        if had_autostart
+            && matches!(failure.outcome, Outcome::None)
+            && let Err(Trouble(why)) = vm::enable_autostart(name)
+        {
+            failure.message += &format!(". libvirt's autostart of {name} is still off: {why}");
+        }
+        failure
+    })
 }
 
 /// `qctl group define`.

@@ -9,7 +9,6 @@ use nix::sys::statfs::statfs;
 use std::path::Path;
 
 const SOCKETS: [&str; 2] = ["/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock"];
-const AUTOSTART: &str = "/etc/libvirt/qemu/autostart";
 /// NFS, GFS2, OCFS2, CephFS, CIFS, SMB2, GPFS, Lustre, and FUSE for GlusterFS and its like.
 const SHARED: [u32; 9] = [
     0x6969,
@@ -50,7 +49,7 @@ impl Machine {
                 "this node has no /dev/kvm: turn on virtualisation in its firmware".into(),
             );
         }
-        if Path::new(AUTOSTART).join(format!("{name}.xml")).exists() {
+        if super::has_autostart(name) {
             return lacks(format!(
                 "libvirt starts {name} with this machine: virsh autostart --disable {name}"
             ));

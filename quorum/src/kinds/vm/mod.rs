@@ -97,6 +97,22 @@ pub fn defined_here(name: &str) -> Result<String, Trouble> {
     virsh.on_guest("dumpxml", &["--inactive", "--security-info"])
 }
 
+/// Does libvirt on this host start its guest of this name with the machine?
+#[must_use]
+pub fn has_autostart(name: &str) -> bool {
+    let link = format!("/etc/libvirt/qemu/autostart/{name}.xml");
+    std::path::Path::new(&link).exists()
+}
+
+/// Undoes [`disable_autostart`].
+///
+/// # Errors
+/// When libvirt refuses.
+pub fn enable_autostart(name: &str) -> Result<(), Trouble> {
+    let virsh = Virsh::new(&Place::default(), name);
+    virsh.on_guest("autostart", &[]).map(drop)
+}
+
 /// Keeps libvirt on this host from starting its guest of this name with the machine.
 ///
 /// # Errors
