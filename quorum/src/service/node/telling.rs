@@ -28,6 +28,12 @@ impl Service {
             .resources
             .pending_since
             .remove(&(unit.group.clone(), unit.resource.clone()));
+        // A monitor says so again with each new remark of the resource.
+        let is_repeated =
+            matches!(news, News::Online(_)) && self.state_here(unit) == Some(&State::Online);
+        if is_repeated && asked_at.is_none() {
+            return;
+        }
         if let Some(asked_at) = asked_at {
             let took = now().saturating_since(asked_at).as_millis();
             details.insert(
