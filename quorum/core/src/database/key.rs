@@ -3,6 +3,7 @@
 use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
@@ -10,7 +11,7 @@ use std::str::FromStr;
 ///
 /// A name has letters, digits and `-_.:@+=`, so that a key can be typed in any shell, printed in any table, and put into any
 /// path of an address as it is.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Key(SmolStr);
 
 /// Why a text is no key.
@@ -130,6 +131,21 @@ impl<'b, C> Decode<'b, C> for Key {
         let text = d.str()?;
         text.parse()
             .map_err(|why: NotAKey| minicbor::decode::Error::message(why.to_string()))
+    }
+}
+
+/// As text. A search makes many of these comparisons, and that of `SmolStr` is not inlined.
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.as_str().cmp(other.as_str())
+    }
+}
+
+impl PartialOrd for Key {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
