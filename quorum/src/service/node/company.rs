@@ -13,11 +13,12 @@
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// When nobody has come for so long, nobody is expected any more. Sixteen callers on two busy processors take about that to come.
-const PATIENCE: Duration = Duration::from_micros(400);
+/// When nobody has come for so long, nobody is expected any more. On two slow and busy processors, the first of sixteen callers
+/// takes more than half of that to come.
+const PATIENCE: Duration = Duration::from_micros(800);
 
 /// Nobody waits for longer.
-const WAIT_MAX: Duration = Duration::from_millis(1);
+const WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// After a wait in vain so many groups do not wait; twice as many after each further one in a row.
 const GROUPS_WITHOUT: u32 = 8;

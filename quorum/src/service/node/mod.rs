@@ -493,7 +493,7 @@ impl Service {
     }
 }
 
-/// So many letters are taken before anything is sent or written: heartbeats wait for less than a millisecond.
+/// So many letters are taken before anything is sent or written: heartbeats wait for two milliseconds at most.
 const LETTERS_AT_ONCE: usize = 32;
 
 /// Whoever waits for something is looked after at least so often.
