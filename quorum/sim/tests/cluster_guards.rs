@@ -543,8 +543,9 @@ const DISKS: &[(disks::Guard, Witness)] = &[
         disks::Guard::LooksNeedAMajority,
         Script("a_record_on_one_disk_is_done_only_with_the_next_epoch"),
     ),
-    (disks::Guard::DecisionMovesFirst, Seed(9)),
-    (disks::Guard::ThreeMachinesVote, Seed(9)),
+    (disks::Guard::LeadingDiskIsTaken, Seed(9_001_650)),
+    (disks::Guard::DecisionMovesFirst, Seed(297)),
+    (disks::Guard::ThreeMachinesVote, Seed(105)),
 ];
 
 /// What comes out of the scripts that the environment names, without each of the guards, or without one: for who writes them.

@@ -83,6 +83,14 @@ fn a_node_without_a_copy_looks_at_every_disk_that_it_knew() {
     }
 }
 
+/// The owner died when the last record of a change was only on a disk that the change removes.
+#[test]
+fn a_change_whose_end_is_only_on_a_removed_disk_is_taken_over() {
+    holds("seed 9001650", |tells| {
+        run(9_001_650, Guards::default(), tells)
+    });
+}
+
 #[test]
 fn one_fault_while_the_set_changes_harms_nothing() {
     let end = lives() - lives_on_the_way();

@@ -5,6 +5,8 @@ crate::guards::guards! {
     ProofOfAMajority,
     /// A challenger takes nothing before it can have a majority.
     LooksBeforeTaking,
+    /// A challenger also takes the disk whose log would count, if that has no vote itself.
+    LeadingDiskIsTaken,
     /// A node that holds too few disks gives them back.
     GivesBack,
     /// The owner takes every further disk that nobody defends.

@@ -75,7 +75,13 @@ impl Several {
                 .disks
                 .iter()
                 .filter(|disk| set.counts(&disk.place.wwid));
-            next = voters.find(|disk| is_ready(disk)).map(|disk| disk.slot);
+            // The last record of a change may be only on a disk that it removes. That log counts once it is held.
+            let leads = self.disk(vote.wwid).filter(|disk| is_ready(disk));
+            let leads = leads.filter(|_| link.stands(Guard::LeadingDiskIsTaken));
+            next = voters
+                .find(|disk| is_ready(disk))
+                .or(leads)
+                .map(|disk| disk.slot);
         }
         let until = now + link.times().command_bound * 2;
         for disk in &mut self.disks {
