@@ -280,6 +280,7 @@ impl World {
         if let Some(ticket) = self.ask_for(on, admission(number)) {
             self.count("operator: invite");
             self.people.invited.insert(ticket, number);
+            self.people.unadmitted.insert(number);
         }
     }
 }

@@ -47,7 +47,16 @@ fn a_seed_that_once_broke_a_promise_keeps_it() {
     // An evicted node had won the disk, its log ended before it took the mark, and the node gave orders in its next epoch.
     //
     // The disk lost an eviction. The evicted node took it, and counted the leases without the promises that it had never given.
-    for seed in [3_646_718_133, 7_000_174, 7_100_172, 881_501_696, 5_000_069] {
+    //
+    // A machine was admitted again, never heard of it, and contended by the log of its earlier life.
+    for seed in [
+        3_646_718_133,
+        7_000_174,
+        7_100_172,
+        881_501_696,
+        5_000_069,
+        9_010_543,
+    ] {
         let report = run(seed, Guards::default(), false);
         assert!(
             report.violations.is_empty(),

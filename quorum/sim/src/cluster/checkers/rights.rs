@@ -107,8 +107,11 @@ pub(super) fn may_contend(world: &World, number: u8) -> Option<String> {
         |database: &Database| database.views().nodes.get(&node_name(number))?.admitted;
     let has_read_it = admitted_at(copy).is_none()
         && admitted_at(&world.truth.database).is_some_and(|at| copy.knows(at));
+    // A machine that has not heard of its admission starts at the disk of its earlier life, and may find there that it is a
+    // node. It cannot know better. Every other property still has to hold.
+    let is_earlier_life = admitted_at(copy).is_none() && world.people.unadmitted.contains(&number);
     let at = copy.position();
-    (is_new && !has_read_it)
+    (is_new && !has_read_it && !is_earlier_life)
         .then(|| format!("{number} contends, and not all know it yet; its copy is at {at}"))
 }
 
