@@ -5,6 +5,7 @@ use crate::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{GOOD, Report};
 use crate::words::quoted;
+use quorum::service::hosted::DiskName;
 use quorum::service::requests::{DestroyCluster, Destruction, StopCluster};
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -109,14 +110,18 @@ impl Report for Page {
         } = &self.0;
         let nodes = self.0.nodes.join(", ");
         if self.0.done {
+            // A disk that a machine has hosted goes with its cluster.
+            let (disk, again) = match DiskName::parse(disk) {
+                Some(hosted) => (format!("the disk of {}", hosted.machine()), String::new()),
+                None => (disk.clone(), format!(" --disk {} --yes", quoted(disk))),
+            };
             writeln!(
                 page,
                 "{GOOD}destroyed{GOOD:#} cluster {cluster} with {nodes}; {disk} is released"
             )?;
-            let disk = quoted(disk);
             return writeln!(
                 page,
-                "next      qctl cluster create NAME --disk {disk} --yes   (a new one)"
+                "next      qctl cluster create NAME{again}   (a new one)"
             );
         }
         let mut named = groups[..groups.len().min(GROUPS_MAX)].join(", ");
