@@ -17,7 +17,7 @@ pub(crate) struct Cluster {
     program: PathBuf,
     folder: PathBuf,
     targets: Vec<Child>,
-    /// Tells it from another cluster of this run.
+    /// Distinguishes the clusters of one run.
     number: usize,
 }
 

@@ -38,7 +38,7 @@ pub struct Layout {
     pub spares: Vec<DiskPlace>,
 }
 
-/// Tells a hosted disk from a shared one.
+/// Whether a disk is hosted, as opposed to shared.
 pub type IsHosted = fn(&DiskPlace) -> bool;
 
 /// The choice that one copy of the database records, and what follows from it.
