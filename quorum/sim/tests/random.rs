@@ -54,10 +54,16 @@ fn must_have_lived(campaign: &Campaign) {
 
 /// Worlds in which a property did not hold, and what mended it. (Those of before are other worlds now: whatever changes what
 /// happens in a world does that. Their scripts stay.)
-const MENDED: &[(u64, &str)] = &[(
-    32_225_702_789_810,
-    "a settle time that was the only barrier did not begin anew when the disk had been open",
-)];
+const MENDED: &[(u64, &str)] = &[
+    (
+        32_225_702_789_810,
+        "a settle time that was the only barrier did not begin anew when the disk had been open",
+    ),
+    (
+        89_712_409_355_638,
+        "after a power loss the generation reached its old number, and the owner did not read PTPL_A again",
+    ),
+];
 
 #[test]
 #[expect(clippy::print_stdout, reason = "a failure must say which seed it was")]

@@ -28,7 +28,8 @@
 //! it has not, so the next change goes over another path, and it joins anew.
 //!
 //! When the disk's generation has moved, somebody has registered, and the last REGISTER decides about APTPL for
-//! the whole unit: then PTPL_A is read between two rounds, and switched on again (see `win`).
+//! the whole unit: then PTPL_A is read between two rounds, and switched on again (see `win`). A power loss sets the
+//! generation to zero, so a number can come back: it counts only while no other number and no power-on has been seen.
 //!
 //! Invariants: one change is out at a time; a round reads at most [`READS_MAX`] times; an owner that is
 //! not fed starts no round.
@@ -122,6 +123,11 @@ impl Owning {
                 off: 0,
             },
         }
+    }
+
+    /// PTPL_A is read again after the next clean round, whatever its generation.
+    pub(super) const fn doubt_aptpl(&mut self) {
+        self.aptpl.on_at = None;
     }
 
     pub(super) fn normalize(
@@ -330,6 +336,7 @@ impl Persistent {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
+        owning.aptpl.on_at.take_if(|at| *at != state.generation);
         let Some(round) = &mut owning.round else {
             return;
         };

@@ -543,6 +543,14 @@ impl Persistent {
             | AttentionKind::RegistrationsPreempted => self.attentions.preempted = true,
             AttentionKind::NexusLoss | AttentionKind::CommandsCleared | AttentionKind::Other => {}
         }
+        if attention.kind() == AttentionKind::PowerOn {
+            // The generation has started again at zero.
+            if let Phase::Owning(owning) = &mut self.phase {
+                owning.doubt_aptpl();
+            } else if let Phase::Win(win) = &mut self.phase {
+                win.doubt_aptpl();
+            }
+        }
         self.dispatch.tell(Event::Attention { path, attention });
     }
 

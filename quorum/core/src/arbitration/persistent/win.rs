@@ -146,6 +146,11 @@ impl Win {
         self.key
     }
 
+    /// PTPL_A is read again before `Held`, whatever the generation.
+    pub(super) const fn doubt_aptpl(&mut self) {
+        self.aptpl_at = None;
+    }
+
     pub(super) fn normalize(&mut self, now: Instant) {
         // Nothing is decided by it.
         self.earlier_until = self.earlier_until.map(|_| NORMAL_NOW);
@@ -198,6 +203,7 @@ impl Persistent {
             return;
         };
         win.reads += 1;
+        win.aptpl_at.take_if(|at| *at != state.generation);
         let retakes = win.retake.is_some();
         if win.reads > READS_MAX && !retakes {
             self.give_up("the state of the disk does not settle");
