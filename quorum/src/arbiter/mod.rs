@@ -134,13 +134,15 @@ pub struct Arbiter {
     timer: Option<JoinHandle<()>>,
 }
 
-/// What an arbiter waits for before it takes the disk.
+/// How an arbiter of a cluster contends.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Manner {
     /// For [`Arbiter::may_take`], once.
     pub(crate) in_line: bool,
     /// For [`Arbiter::permit`], each time: the disk is one of several.
     pub(crate) asks_first: bool,
+    /// As [`Arbiter::is_reached`], but already for the first key.
+    pub(crate) is_reached: Option<bool>,
 }
 
 impl Arbiter {
@@ -188,7 +190,7 @@ impl Arbiter {
     ) -> Result<Self, StartError> {
         let manner = Manner {
             in_line: true,
-            asks_first: false,
+            ..Manner::default()
         };
         Self::start_over(paths, Some(log), settings, manner)
     }
@@ -261,6 +263,9 @@ impl Arbiter {
         }
         if manner.asks_first {
             machine.ask_first();
+        }
+        if let Some(is_reached) = manner.is_reached {
+            machine.is_reached(is_reached);
         }
         let driver = Driver {
             machine,

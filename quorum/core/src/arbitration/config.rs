@@ -49,9 +49,6 @@ pub struct Config {
     pub times: Times,
     /// What the operator allows.
     pub policy: Policy,
-    /// In a cluster its keys say from the first one on whether a network leads to this node:
-    /// [`KeyParts::is_reached`](super::KeyParts::is_reached).
-    pub is_reached: Option<bool>,
     /// All on, but in the test that each is noticed.
     #[doc(hidden)]
     pub guards: Guards,
@@ -68,7 +65,6 @@ impl Config {
             paths: 1,
             times,
             policy: Policy::default(),
-            is_reached: None,
             guards: Guards::ALL_ON,
         }
     }

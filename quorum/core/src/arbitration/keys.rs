@@ -131,14 +131,6 @@ impl Serials {
         };
     }
 
-    /// None yet.
-    pub(super) fn that_say(is_reached: Option<bool>) -> Self {
-        Self {
-            says: is_reached,
-            ..Self::default()
-        }
-    }
-
     /// From now on keys say whether a network leads here.
     pub(super) const fn say(&mut self, is_reached: bool) {
         self.says = Some(is_reached);
@@ -268,7 +260,8 @@ mod tests {
     #[test]
     fn the_first_key_already_says_whether_a_network_leads_here() {
         for says in [true, false] {
-            let mut serials = Serials::that_say(Some(says));
+            let mut serials = Serials::default();
+            serials.say(says);
             serials.refill(10, 4);
             let key = serials.take(ClusterTag::from_bits(1), NodeNumber(1), None);
             let parts = key.and_then(KeyParts::decode).unwrap();

@@ -286,7 +286,6 @@ pub fn config(command: &Command, guards: Guards) -> Result<(Config, Vec<Argument
         paths,
         times: profile.times(mode),
         policy,
-        is_reached: None,
         guards,
     };
     Ok((config, rest))

@@ -264,6 +264,7 @@ impl Work {
                 } => self.begin(Manner {
                     in_line,
                     asks_first,
+                    ..Manner::default()
                 }),
                 Step::MayTake => self.with_arbiter(Arbiter::may_take),
                 Step::Permit => self.with_arbiter(Arbiter::permit),
@@ -340,7 +341,7 @@ impl Work {
         });
     }
 
-    fn start(&self, manner: Manner) -> Result<Term, String> {
+    fn start(&self, mut manner: Manner) -> Result<Term, String> {
         let bound = self.seat.times.command_bound;
         let (disk, lun) = open(&self.seat, Purpose::Arbitrate, OPEN_MAX, bound)?;
         is_meant(&disk, self.wwid.as_deref())?;
@@ -348,6 +349,8 @@ impl Work {
         let wwid = disk.identity.wwid.clone();
         let paths = disk.paths.into_iter().map(|path| path.reservations);
         let log = Box::new(lun.reader());
+        // Only now: opening the disk may have taken seconds.
+        manner.is_reached = Some(self.is_reached.load(Ordering::Acquire));
         let arbiter = Arbiter::start_over(paths.collect(), Some(log), settings, manner)
             .map_err(|why: StartError| why.to_string())?;
         lun.accompany(arbiter.companion());
@@ -365,7 +368,6 @@ impl Work {
         config.cluster = ClusterTag::with_id(name, u128::from_be_bytes(id.0), &seat.times);
         config.paths = u16::try_from(disk.paths.len()).map_err(|_| "too many paths")?;
         config.policy.wait = true;
-        config.is_reached = Some(self.is_reached.load(Ordering::Acquire));
         let wwid = disk.identity.wwid.clone();
         Ok(Settings {
             config,

@@ -137,7 +137,7 @@ impl Persistent {
         assert!(config.paths > 0, "an arbiter needs a path");
         Self {
             paths: Paths::new(config.paths),
-            serials: Serials::that_say(config.is_reached),
+            serials: Serials::default(),
             dispatch: Dispatch::new(config),
             key: None,
             key_sent: 0,
