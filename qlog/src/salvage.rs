@@ -11,7 +11,7 @@ use crate::recover::{
     Entry, Frame, Replay, heads, open, open_to_rescue, replay_from_any_checkpoint, roots, state,
 };
 use crate::storage::Storage;
-use crate::superblock::{Found, Superblock};
+use crate::superblock::{Parsed, Superblock};
 use crate::words::round_up;
 use std::sync::Arc;
 
@@ -122,8 +122,8 @@ fn last_epoch<S: Storage>(from: &S, superblock: &Superblock) -> Epoch {
     );
     let places = roots::read_of(from, place, region, guards);
     let claimed = places.iter().filter_map(|place| match &place.found {
-        Found::Whole(other) if other.id == superblock.id => Some(other.epoch),
-        Found::Whole(_) | Found::Newer { .. } | Found::Remains | Found::Nothing => None,
+        Parsed::Whole(other) if other.id == superblock.id => Some(other.epoch),
+        Parsed::Whole(_) | Parsed::Newer { .. } | Parsed::Remains | Parsed::Nothing => None,
     });
     let heads = heads::read_heads(from, &Frame::of(superblock, guards));
     let begun = heads.iter().flatten().map(|head| head.epoch);

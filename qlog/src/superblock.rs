@@ -164,7 +164,7 @@ const PARKED: u16 = 2;
 
 /// What the bytes of a superblock place are.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum Parsed {
     /// Nothing of ours.
     Nothing,
     /// The mark of a superblock, but the sums are wrong.
@@ -255,27 +255,27 @@ impl Superblock {
     }
 
     /// What is in these bytes, which stand at this place.
-    pub(crate) fn parse(bytes: &[u8], offset: u64, guards: Guards) -> Found {
+    pub(crate) fn parse(bytes: &[u8], offset: u64, guards: Guards) -> Parsed {
         let Some(bytes) = bytes.get(..SUPERBLOCK_BYTES) else {
-            return Found::Nothing;
+            return Parsed::Nothing;
         };
         let raw: Bytes = pod_read_unaligned(&bytes[..size_of::<Bytes>()]);
         if raw.magic != MAGIC {
-            return Found::Nothing;
+            return Parsed::Nothing;
         }
         let sums = Sums {
             crc32: raw.crc32.get(),
             crc32c: raw.crc32c.get(),
         };
         if Sums::of(seed(offset, guards), &bytes[SUMMED_FROM..]) != sums {
-            return Found::Remains;
+            return Parsed::Remains;
         }
         let (major, features) = (raw.major.get(), raw.features.get());
         if major != MAJOR || features != 0 {
-            return Found::Newer { major, features };
+            return Parsed::Newer { major, features };
         }
         raw.values()
-            .map_or(Found::Remains, |all| Found::Whole(Box::new(all)))
+            .map_or(Parsed::Remains, |all| Parsed::Whole(Box::new(all)))
     }
 
     /// The log as its owner parked it.
@@ -484,19 +484,19 @@ mod tests {
         let bytes = example().emit(4096, Guards::ALL_ON);
         assert_eq!(
             Superblock::parse(&bytes, 4096, Guards::ALL_ON),
-            Found::Whole(Box::new(example()))
+            Parsed::Whole(Box::new(example()))
         );
         assert_eq!(
             Superblock::parse(&bytes, 8192, Guards::ALL_ON),
-            Found::Remains
+            Parsed::Remains
         );
         assert_eq!(
             Superblock::parse(&[0; SUPERBLOCK_BYTES], 0, Guards::ALL_ON),
-            Found::Nothing
+            Parsed::Nothing
         );
         assert_eq!(
             Superblock::parse(&bytes[..100], 4096, Guards::ALL_ON),
-            Found::Nothing
+            Parsed::Nothing
         );
     }
 
@@ -507,9 +507,9 @@ mod tests {
             let mut bad = bytes.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
             let expected = if bit / 8 < 8 {
-                Found::Nothing
+                Parsed::Nothing
             } else {
-                Found::Remains
+                Parsed::Remains
             };
             assert_eq!(
                 Superblock::parse(&bad, 0, Guards::ALL_ON),

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// A report, and the copies of its groups.
-pub(super) struct WithCopies<R>(pub(super) R, pub(super) Copies);
+pub(super) struct WithCopies<R>(pub(super) R, pub(super) GroupCopies);
 
 /// The copies of some groups.
 #[derive(Clone, Default)]
-pub(super) struct Copies(Vec<DataCopy>);
+pub(super) struct GroupCopies(Vec<DataCopy>);
 
 fn is_replicated(group: &Group) -> bool {
     group.resources.values().any(|one| {
@@ -27,7 +27,7 @@ fn is_replicated(group: &Group) -> bool {
     })
 }
 
-impl Copies {
+impl GroupCopies {
     /// Those of these groups. A cluster without replicated groups is asked nothing.
     pub(super) fn of(host: &Host, groups: &[Group]) -> Self {
         let names = groups.iter().filter(|group| is_replicated(group));
@@ -121,7 +121,7 @@ pub(super) fn watch_first(
 ) -> Vec<String> {
     let began = Instant::now();
     loop {
-        let Copies(mut copies) = Copies::named(host, &[group]);
+        let GroupCopies(mut copies) = GroupCopies::named(host, &[group]);
         copies.retain(|copy| copy.state != "current");
         let line = |copy: &DataCopy| match (copy.state.as_str(), copy.stale_ms) {
             ("stale", None)

@@ -1,7 +1,7 @@
 //! `qctl group`: what the cluster keeps running.
 
 use super::change::{Change, Outcome};
-use super::copies::{self, Copies, WithCopies};
+use super::copies::{self, GroupCopies, WithCopies};
 use super::host::Host;
 use super::parts::Parts;
 use super::status;
@@ -295,7 +295,7 @@ fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure>
     };
     let above = format!("groups/{}", super::config::segment(name)?);
     let settings = host.config(&above)?;
-    let copies = Copies::of(host, std::slice::from_ref(&group));
+    let copies = GroupCopies::of(host, std::slice::from_ref(&group));
     let group = status::Groups::in_full(vec![group]);
     context.output.report(&WithCopies(
         Shown {

@@ -1,7 +1,7 @@
 //! `qctl status`: the whole cluster on one page.
 
 use super::advice::{headline, next_steps};
-use super::copies::Copies;
+use super::copies::GroupCopies;
 use super::host::Host;
 use super::printed::{Printed, failures};
 use super::witness::Noted;
@@ -68,12 +68,12 @@ impl Args {
 
     fn noted(&self, status: Status, printed: Printed) -> Noted<Page> {
         let disk = status.disk.name.clone();
-        let copies = Copies::of(&self.host, &status.groups);
+        let copies = GroupCopies::of(&self.host, &status.groups);
         Noted::new(Page(status, printed, copies), &self.host, &disk)
     }
 }
 
-struct Page(Status, Printed, Copies);
+struct Page(Status, Printed, GroupCopies);
 
 impl Report for Page {
     fn schema(&self) -> &'static str {

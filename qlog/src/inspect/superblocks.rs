@@ -8,7 +8,7 @@ use crate::ids::{Epoch, LogId};
 use crate::layout::{BANKS, COPIES, SLOTS, SUPERBLOCK_BYTES};
 use crate::recover::roots::{self, Newest, Place};
 use crate::storage::Storage;
-use crate::superblock::{Found, Superblock};
+use crate::superblock::{Parsed, Superblock};
 
 /// What one superblock place holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -125,7 +125,7 @@ pub(super) fn look<S: Storage>(storage: &S) -> Superblocks {
 }
 
 fn is_of_another_log(place: &Place, id: LogId) -> bool {
-    matches!(&place.found, Found::Whole(superblock) if superblock.id != id)
+    matches!(&place.found, Parsed::Whole(superblock) if superblock.id != id)
 }
 
 /// Two different ones of one epoch and number: claims that did not see each other. One of them counts, unless both
@@ -166,8 +166,8 @@ fn rivals(
 /// The superblock at this place, if it is as high as the newest.
 fn beside<'a>(newest: &Superblock, place: &'a Place) -> Option<&'a Superblock> {
     match &place.found {
-        Found::Whole(one) => (one.id == newest.id && age(one) == age(newest)).then_some(&**one),
-        Found::Nothing | Found::Remains | Found::Newer { .. } => None,
+        Parsed::Whole(one) => (one.id == newest.id && age(one) == age(newest)).then_some(&**one),
+        Parsed::Nothing | Parsed::Remains | Parsed::Newer { .. } => None,
     }
 }
 
@@ -179,15 +179,15 @@ const fn counts(copy: &SuperblockCopy) -> bool {
     matches!(copy.state, CopyState::Whole { counts: true, .. })
 }
 
-fn state(found: &Found, newest: Option<&Superblock>) -> CopyState {
+fn state(found: &Parsed, newest: Option<&Superblock>) -> CopyState {
     match found {
-        Found::Nothing => CopyState::Absent,
-        Found::Remains => CopyState::Damaged,
-        Found::Newer { major, features } => CopyState::Newer {
+        Parsed::Nothing => CopyState::Absent,
+        Parsed::Remains => CopyState::Damaged,
+        Parsed::Newer { major, features } => CopyState::Newer {
             major: *major,
             features: *features,
         },
-        Found::Whole(superblock) => CopyState::Whole {
+        Parsed::Whole(superblock) => CopyState::Whole {
             number: superblock.number,
             epoch: superblock.epoch,
             owner: superblock.owner,
@@ -211,7 +211,7 @@ fn find<S: Storage>(storage: &S) -> (Vec<Place>, Option<Superblock>, bool) {
         let place = 1_u64 << shift;
         let places = roots::read_places(storage, place, Guards::ALL_ON);
         let Some((newest, is_disputed)) = newest_of(storage, &places) else {
-            let any = places.iter().any(|place| place.found != Found::Nothing);
+            let any = places.iter().any(|place| place.found != Parsed::Nothing);
             if any && remains.is_empty() {
                 remains = places;
             }
@@ -249,8 +249,8 @@ fn newest_of<S: Storage>(storage: &S, places: &[Place]) -> Option<(Superblock, b
     };
     let here = roots::whose(places).ok().flatten();
     let whole = places.iter().filter_map(|place| match &place.found {
-        Found::Whole(superblock) => Some(&**superblock),
-        Found::Nothing | Found::Remains | Found::Newer { .. } => None,
+        Parsed::Whole(superblock) => Some(&**superblock),
+        Parsed::Nothing | Parsed::Remains | Parsed::Newer { .. } => None,
     });
     let here = whole.filter(|superblock| here.is_none_or(|id| superblock.id == id));
     let newest = here.max_by_key(|superblock| age(superblock))?;

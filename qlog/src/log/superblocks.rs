@@ -8,7 +8,7 @@ use crate::ids::Epoch;
 use crate::layout::{BANKS, Layout, SUPERBLOCK_BYTES};
 use crate::recover::roots::{self, Place};
 use crate::storage::Storage;
-use crate::superblock::{Found, Superblock};
+use crate::superblock::{Parsed, Superblock};
 use std::io;
 use std::sync::PoisonError;
 
@@ -84,7 +84,7 @@ pub(super) fn are_written(
     }
     let is_there = |offset: &u64| {
         let mut found = found.iter().filter(|place| place.offset == *offset);
-        found.any(|place| matches!(&place.found, Found::Whole(it) if **it == *superblock))
+        found.any(|place| matches!(&place.found, Parsed::Whole(it) if **it == *superblock))
     };
     match places(layout, superblock, guards)
         .iter()

@@ -39,7 +39,7 @@ pub(super) fn load<S: Storage>(
     shared: &Frame,
     superblock: &Superblock,
     notes: &mut Vec<Note>,
-) -> Result<state::Found, OpenError> {
+) -> Result<state::Loaded, OpenError> {
     let known = Region::new(storage, Way::Recall);
     let mut told = Vec::new();
     let found = state::load(&known, shared, superblock, &mut told);

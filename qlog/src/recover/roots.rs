@@ -13,13 +13,13 @@ use crate::guards::Guards;
 use crate::ids::LogId;
 use crate::layout::{BANKS, COPIES, SLOTS, SUPERBLOCK_BYTES, superblock_offset};
 use crate::storage::Storage;
-use crate::superblock::{Found, Superblock};
+use crate::superblock::{Parsed, Superblock};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What one place holds.
 pub(crate) struct Place {
     pub(crate) offset: u64,
-    pub(crate) found: Found,
+    pub(crate) found: Parsed,
 }
 
 /// The superblock that counts.
@@ -40,7 +40,7 @@ pub(crate) fn newest<S: Storage>(
         remains = remains.max(
             places
                 .iter()
-                .filter(|place| place.found == Found::Remains)
+                .filter(|place| place.found == Parsed::Remains)
                 .count(),
         );
         place *= 2;
@@ -83,8 +83,8 @@ fn check_region<S: Storage>(
     }
     // A copy is missed when the other one of its pair is the newest, or when it holds remains or another log's.
     for place in &places {
-        let foreign = matches!(&place.found, Found::Whole(it) if it.id != chosen.superblock.id);
-        if foreign || place.found == Found::Remains {
+        let foreign = matches!(&place.found, Parsed::Whole(it) if it.id != chosen.superblock.id);
+        if foreign || place.found == Parsed::Remains {
             notes.push(Note::SuperblockCopy {
                 offset: place.offset,
             });
@@ -127,7 +127,7 @@ pub(crate) fn read_of<S: Storage>(
             let found = if readable {
                 Superblock::parse(&bytes[..SUPERBLOCK_BYTES], offset, guards)
             } else {
-                Found::Remains
+                Parsed::Remains
             };
             places.push(Place { offset, found });
         }
@@ -142,9 +142,9 @@ pub(crate) fn any<S: Storage>(storage: &S) -> Vec<u64> {
     while place <= 1 << 16 {
         for place in read_places(storage, place, Guards::ALL_ON) {
             let age = match &place.found {
-                Found::Nothing => continue,
-                Found::Remains | Found::Newer { .. } => None,
-                Found::Whole(superblock) => Some((superblock.epoch, superblock.number)),
+                Parsed::Nothing => continue,
+                Parsed::Remains | Parsed::Newer { .. } => None,
+                Parsed::Whole(superblock) => Some((superblock.epoch, superblock.number)),
             };
             found.insert((age, place.offset));
         }
@@ -206,7 +206,7 @@ fn was_used<S: Storage>(storage: &S, superblock: &Superblock, guards: Guards) ->
 pub(crate) fn whose(places: &[Place]) -> Result<Option<LogId>, OpenError> {
     let mut copies = BTreeMap::<LogId, usize>::new();
     for place in places {
-        if let Found::Whole(superblock) = &place.found {
+        if let Parsed::Whole(superblock) = &place.found {
             *copies.entry(superblock.id).or_default() += 1;
         }
     }
@@ -227,15 +227,15 @@ pub(crate) fn choose(places: &[Place]) -> Result<Option<Newest>, OpenError> {
     let mut newest: Option<Newest> = None;
     for place in places {
         match &place.found {
-            Found::Nothing | Found::Remains => {}
-            Found::Newer { major, features } => {
+            Parsed::Nothing | Parsed::Remains => {}
+            Parsed::Newer { major, features } => {
                 return Err(OpenError::NewerFormat {
                     major: *major,
                     features: *features,
                 });
             }
-            Found::Whole(superblock) if Some(superblock.id) != id => {}
-            Found::Whole(superblock) => {
+            Parsed::Whole(superblock) if Some(superblock.id) != id => {}
+            Parsed::Whole(superblock) => {
                 let age = |superblock: &Superblock| (superblock.epoch, superblock.number);
                 match &mut newest {
                     Some(best) if age(&best.superblock) > age(superblock) => {}

@@ -20,7 +20,7 @@ const READ_BYTES: u32 = 1 << 20;
 /// A checkpoint: the last record it covers, and its bytes.
 pub(crate) type State = (Lsn, Aligned);
 
-pub(crate) struct Found {
+pub(crate) struct Loaded {
     pub(crate) catalogue: Catalogue,
     /// It is the one that the superblock names first.
     pub(crate) newest: bool,
@@ -33,14 +33,14 @@ pub(crate) fn load<S: Storage>(
     shared: &Frame,
     superblock: &Superblock,
     notes: &mut Vec<Note>,
-) -> Result<Found, OpenError> {
+) -> Result<Loaded, OpenError> {
     let [newest, previous] = superblock.catalogues;
     let Some(newest) = newest else {
         let catalogue = Catalogue {
             kept_from: Lsn(1),
             ..Catalogue::default()
         };
-        return Ok(Found {
+        return Ok(Loaded {
             catalogue,
             newest: true,
             state: None,
@@ -59,7 +59,7 @@ pub(crate) fn load<S: Storage>(
                         what: "the newest catalogue",
                     });
                 }
-                return Ok(Found {
+                return Ok(Loaded {
                     catalogue,
                     newest: is_newest,
                     state,

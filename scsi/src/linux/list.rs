@@ -1,6 +1,6 @@
 //! The disks of this host that can have reservations, from sysfs alone: unprivileged, opens nothing.
 
-use super::resolve::{self, Found, Node};
+use super::resolve::{self, Node, Resolved};
 use super::sysfs::{self, Roots};
 use super::{identity, users};
 use crate::disk::{Identity, Usage};
@@ -49,7 +49,7 @@ fn listed(name: &str, roots: &Roots) -> Option<Listed> {
     let node = roots.node(name);
     let found = resolve::classify(&node, device, roots).ok()?;
     Some(match found {
-        Found::Scsi(disk) => Listed {
+        Resolved::Scsi(disk) => Listed {
             node,
             generic: disk.generic.as_ref().map(|generic| roots.node(generic)),
             kind: ListedKind::Scsi,
@@ -57,7 +57,7 @@ fn listed(name: &str, roots: &Roots) -> Option<Listed> {
             identity: identity::of_scsi(&disk, roots),
             usages: users::of_scsi(&disk, roots),
         },
-        Found::Multipath {
+        Resolved::Multipath {
             map,
             paths,
             namespaces,
@@ -74,7 +74,7 @@ fn listed(name: &str, roots: &Roots) -> Option<Listed> {
             identity: identity::of_map(&map, &paths, &namespaces, roots),
             usages: users::of_map(&map, &paths, &namespaces, roots),
         },
-        Found::Nvme { block } => Listed {
+        Resolved::Nvme { block } => Listed {
             node,
             generic: None,
             kind: ListedKind::Nvme,

@@ -15,7 +15,7 @@
 use super::ioc_pr::{BlockNode, IocPr};
 use super::nvme::{NamespaceNode, Nvme};
 use super::privileges::Privileges;
-use super::resolve::{self, Found, ScsiDisk, disk_at};
+use super::resolve::{self, Resolved, ScsiDisk, disk_at};
 use super::sg_io::SgIo;
 use super::sysfs::Roots;
 use super::{identity, users};
@@ -42,8 +42,8 @@ pub fn open(name: &str, options: &Options<'_>, roots: &Roots) -> Result<Disk, Op
         privileges,
     };
     match resolve::resolve(name, roots)? {
-        Found::Scsi(disk) => host.open_scsi(&disk),
-        Found::Multipath {
+        Resolved::Scsi(disk) => host.open_scsi(&disk),
+        Resolved::Multipath {
             map,
             paths,
             namespaces,
@@ -55,7 +55,7 @@ pub fn open(name: &str, options: &Options<'_>, roots: &Roots) -> Result<Disk, Op
                 host.open_multipath(&map, &paths, names)
             }
         }
-        Found::Nvme { block } => host.open_nvme(&block),
+        Resolved::Nvme { block } => host.open_nvme(&block),
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) struct ScsiDisk {
 
 /// What a name turned out to be.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Found {
+pub(super) enum Resolved {
     /// One path to a SCSI disk.
     Scsi(ScsiDisk),
     /// A multipath map, and its paths.
@@ -61,7 +61,7 @@ pub(super) enum Node {
 }
 
 /// Finds out what the name stands for.
-pub(super) fn resolve(name: &str, roots: &Roots) -> Result<Found, OpenError> {
+pub(super) fn resolve(name: &str, roots: &Roots) -> Result<Resolved, OpenError> {
     classify(name, stat(name)?, roots)
 }
 
@@ -122,7 +122,7 @@ fn no_reservations(name: &str, what: impl Into<String>) -> OpenError {
 }
 
 /// The same from a device number.
-pub(super) fn classify(name: &str, node: Node, roots: &Roots) -> Result<Found, OpenError> {
+pub(super) fn classify(name: &str, node: Node, roots: &Roots) -> Result<Resolved, OpenError> {
     let (kind, major, minor) = match node {
         Node::Block(major, minor) => ("block", major, minor),
         Node::Character(major, minor) => ("char", major, minor),
@@ -149,7 +149,7 @@ fn classify_block(
     folder: &Path,
     kernel_name: &str,
     roots: &Roots,
-) -> Result<Found, OpenError> {
+) -> Result<Resolved, OpenError> {
     if folder.join("partition").exists() {
         let disk = folder.parent().and_then(sysfs::name_of).unwrap_or_default();
         return Err(OpenError::Partition {
@@ -161,7 +161,7 @@ fn classify_block(
         return classify_mapped(name, folder, kernel_name, roots);
     }
     if is_namespace(kernel_name) {
-        return Ok(Found::Nvme {
+        return Ok(Resolved::Nvme {
             block: kernel_name.to_owned(),
         });
     }
@@ -180,14 +180,14 @@ fn classify_character(
     folder: &Path,
     kernel_name: &str,
     roots: &Roots,
-) -> Result<Found, OpenError> {
+) -> Result<Resolved, OpenError> {
     if let Some(device) = scsi_device(&folder.join("device")) {
         return scsi_disk(name, device);
     }
     if let Some(rest) = kernel_name.strip_prefix("ng") {
         let block = format!("nvme{rest}");
         if is_namespace(&block) {
-            return Ok(Found::Nvme { block });
+            return Ok(Resolved::Nvme { block });
         }
     }
     if sysfs::link_name(&folder.join("subsystem")).as_deref() == Some("nvme") {
@@ -246,10 +246,10 @@ fn scsi_device(link: &Path) -> Option<PathBuf> {
 }
 
 /// PERIPHERAL DEVICE TYPE (SPC-4 6.6.2): disks only.
-fn scsi_disk(name: &str, device: PathBuf) -> Result<Found, OpenError> {
+fn scsi_disk(name: &str, device: PathBuf) -> Result<Resolved, OpenError> {
     let peripheral = sysfs::number::<u8>(&device.join("type"));
     let other = match peripheral {
-        Some(0x00 | 0x0e | 0x14) => return Ok(Found::Scsi(disk_at(device))),
+        Some(0x00 | 0x0e | 0x14) => return Ok(Resolved::Scsi(disk_at(device))),
         Some(0x01) => "a tape drive".to_owned(),
         Some(0x05) => "a CD or DVD drive".to_owned(),
         Some(0x08) => "a media changer".to_owned(),
@@ -276,8 +276,8 @@ pub(super) fn disk_at(device: PathBuf) -> ScsiDisk {
 pub(super) fn disk_of_block(kernel_name: &str, roots: &Roots) -> Option<ScsiDisk> {
     let device = scsi_device(&roots.block(kernel_name).join("device"))?;
     match scsi_disk(kernel_name, device) {
-        Ok(Found::Scsi(disk)) => Some(disk),
-        Ok(Found::Multipath { .. } | Found::Nvme { .. }) | Err(_) => None,
+        Ok(Resolved::Scsi(disk)) => Some(disk),
+        Ok(Resolved::Multipath { .. } | Resolved::Nvme { .. }) | Err(_) => None,
     }
 }
 
@@ -286,7 +286,7 @@ fn classify_mapped(
     folder: &Path,
     kernel_name: &str,
     roots: &Roots,
-) -> Result<Found, OpenError> {
+) -> Result<Resolved, OpenError> {
     let uuid = sysfs::text(&folder.join("dm/uuid")).unwrap_or_default();
     let slaves = sysfs::names(&folder.join("slaves"));
     let paths: Vec<ScsiDisk> = slaves
@@ -301,7 +301,7 @@ fn classify_mapped(
             .filter(|slave| is_namespace(slave))
             .cloned()
             .collect();
-        return Ok(Found::Multipath {
+        return Ok(Resolved::Multipath {
             map: kernel_name.to_owned(),
             paths,
             namespaces,

@@ -1,6 +1,6 @@
 //! Names to disks, and their users, on made-up trees of sysfs and procfs.
 
-use super::resolve::{Found, Node, classify, disk_of_block, resolve};
+use super::resolve::{Node, Resolved, classify, disk_of_block, resolve};
 use super::*;
 use crate::disk::{Address, Disk, Identity, OpenError, Options, Usage, UsageKind};
 use crate::reservation::NexusId;
@@ -133,7 +133,7 @@ impl Tree {
         folder
     }
 
-    fn classify(&self, number: (u64, u64)) -> Result<Found, OpenError> {
+    fn classify(&self, number: (u64, u64)) -> Result<Resolved, OpenError> {
         classify("NAME", Node::Block(number.0, number.1), &self.roots())
     }
 
@@ -166,7 +166,7 @@ fn a_scsi_disk_is_found_with_its_generic_node_and_its_identity() {
         serial: "LAB0001".to_owned(),
     };
     fs::write(device.join("vpd_pg80"), serial.emit()).unwrap();
-    let Found::Scsi(disk) = tree.classify((8, 16)).unwrap() else {
+    let Resolved::Scsi(disk) = tree.classify((8, 16)).unwrap() else {
         panic!("it is one path to a SCSI disk");
     };
     assert_eq!(disk.block.as_deref(), Some("sdb"));
@@ -190,7 +190,7 @@ fn a_generic_node_is_its_scsi_disk() {
     symlink(&device, generic.join("device")).unwrap();
     tree.link("sys/dev/char/21:1", &generic);
     let found = classify("NAME", Node::Character(21, 1), &tree.roots()).unwrap();
-    assert!(matches!(found, Found::Scsi(disk) if disk.block.as_deref() == Some("sdb")));
+    assert!(matches!(found, Resolved::Scsi(disk) if disk.block.as_deref() == Some("sdb")));
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn a_multipath_map_is_known_by_its_uuid_and_names_its_paths() {
     let tree = Tree::new("multipath");
     two_paths(&tree);
     tree.mapped("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
-    let Found::Multipath { map, paths, .. } = tree.classify((253, 0)).unwrap() else {
+    let Resolved::Multipath { map, paths, .. } = tree.classify((253, 0)).unwrap() else {
         panic!("it is a map");
     };
     assert_eq!(map, "dm-0");
@@ -302,7 +302,7 @@ fn a_map_made_by_hand_is_known_by_its_paths_to_one_lun() {
     tree.mapped("dm-0", "253:0", "", "mp", &["sdb", "sdc"]);
     assert!(matches!(
         tree.classify((253, 0)),
-        Ok(Found::Multipath { .. })
+        Ok(Resolved::Multipath { .. })
     ));
 }
 
@@ -353,7 +353,7 @@ fn an_nvme_namespace_is_found_and_its_controller_is_refused_with_the_namespaces(
     tree.block("nvme-fabrics/ctl/nvme0", "nvme0c1n1", "259:9");
     tree.link("sys/dev/char/240:0", &controller);
 
-    assert!(matches!(tree.classify((259, 0)), Ok(Found::Nvme { .. })));
+    assert!(matches!(tree.classify((259, 0)), Ok(Resolved::Nvme { .. })));
     let identity = identity::of_nvme("nvme0n1", &tree.roots());
     assert_eq!(identity.transport.as_deref(), Some("nvme-loop"));
     assert_eq!(identity.wwid.as_deref(), Some("uuid.1234"));
@@ -498,7 +498,7 @@ fn a_map_is_a_path_and_what_stands_on_it_is_a_use() {
         "/dev/dm-1 is mounted on /data (xfs)",
     ];
     assert_eq!(tree.usages("sdc"), expected);
-    let Found::Multipath { map, paths, .. } = tree.classify((253, 0)).unwrap() else {
+    let Resolved::Multipath { map, paths, .. } = tree.classify((253, 0)).unwrap() else {
         panic!("it is a map");
     };
     assert_eq!(

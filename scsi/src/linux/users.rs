@@ -11,7 +11,7 @@
 //!
 //! What other hosts do cannot be seen from here.
 
-use super::resolve::{self, Found, ScsiDisk};
+use super::resolve::{self, Resolved, ScsiDisk};
 use super::sysfs::{self, Roots};
 use crate::disk::{Disk, Identity, Usage, UsageKind};
 use crate::wire::vpd::DeviceIdentification;
@@ -134,11 +134,11 @@ pub(super) fn of_block(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usa
 #[must_use]
 pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
     let (disks, wwid_folder) = match resolve::resolve(name, roots) {
-        Ok(Found::Scsi(disk)) => (
+        Ok(Resolved::Scsi(disk)) => (
             BTreeSet::from_iter(disk.block.clone()),
             vec![disk.device.clone()],
         ),
-        Ok(Found::Multipath {
+        Ok(Resolved::Multipath {
             map,
             paths,
             namespaces,
@@ -155,7 +155,9 @@ pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
                 .chain(namespaces.iter().map(|path| roots.block(path)))
                 .collect(),
         ),
-        Ok(Found::Nvme { block }) => (BTreeSet::from([block.clone()]), vec![roots.block(&block)]),
+        Ok(Resolved::Nvme { block }) => {
+            (BTreeSet::from([block.clone()]), vec![roots.block(&block)])
+        }
         Err(_) => return Vec::new(),
     };
     let mut nodes = disks;
@@ -183,9 +185,9 @@ pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
 #[must_use]
 pub fn claimable_nodes(name: &str, roots: &Roots) -> Vec<String> {
     let block = match resolve::resolve(name, roots) {
-        Ok(Found::Scsi(disk)) => disk.block,
-        Ok(Found::Multipath { map, .. }) => Some(map),
-        Ok(Found::Nvme { block }) => Some(block),
+        Ok(Resolved::Scsi(disk)) => disk.block,
+        Ok(Resolved::Multipath { map, .. }) => Some(map),
+        Ok(Resolved::Nvme { block }) => Some(block),
         Err(_) => None,
     };
     block.map_or_else(Vec::new, |block| claimable_on(block, roots))

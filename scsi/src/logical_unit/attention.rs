@@ -39,7 +39,7 @@ pub(super) const UNRELATED: Attention = Attention::new(0x3f, 0x03);
 
 /// In which order attentions leave.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Order {
+pub(super) enum Queueing {
     /// By SAM's precedence, each code once.
     Precedence,
     /// Resets first, all others as they came, each code once.
@@ -48,7 +48,7 @@ pub(super) enum Order {
     Arrival,
 }
 
-impl Order {
+impl Queueing {
     /// The order of this behaviour.
     pub(super) fn of(behaviour: Behaviour) -> Self {
         if behaviour.has(Difference::AttentionsInOrderOfArrival) {
@@ -71,7 +71,7 @@ pub(super) struct Attentions {
 
 impl Attentions {
     /// Of these: what a state image brought back, put in order where it was not.
-    pub(super) fn restored(waiting: &[Attention], late: &[Attention], order: Order) -> Self {
+    pub(super) fn restored(waiting: &[Attention], late: &[Attention], order: Queueing) -> Self {
         let mut attentions = Self::default();
         for attention in waiting {
             attentions.establish(*attention, order);
@@ -83,11 +83,12 @@ impl Attentions {
     }
 
     /// Establishes one. When the queue is full the last of its order is given up.
-    pub(super) fn establish(&mut self, attention: Attention, order: Order) {
+    pub(super) fn establish(&mut self, attention: Attention, order: Queueing) {
         match order {
-            Order::Arrival => self.waiting.push(attention),
-            Order::Precedence | Order::ResetsThenArrival if self.waiting.contains(&attention) => {}
-            Order::ResetsThenArrival => {
+            Queueing::Arrival => self.waiting.push(attention),
+            Queueing::Precedence | Queueing::ResetsThenArrival
+                if self.waiting.contains(&attention) => {}
+            Queueing::ResetsThenArrival => {
                 let is_reset = |other: Attention| other.asc == DEVICE_RESET.asc;
                 let at = if is_reset(attention) {
                     self.waiting.partition_point(|&other| is_reset(other))
@@ -96,7 +97,7 @@ impl Attentions {
                 };
                 self.waiting.insert(at, attention);
             }
-            Order::Precedence => {
+            Queueing::Precedence => {
                 let at = self
                     .waiting
                     .partition_point(|&other| rank(other) <= rank(attention));
@@ -114,7 +115,7 @@ impl Attentions {
     }
 
     /// A command has gone by: what was late is due.
-    pub(super) fn late_are_due(&mut self, order: Order) {
+    pub(super) fn late_are_due(&mut self, order: Queueing) {
         for attention in std::mem::take(&mut self.late) {
             self.establish(attention, order);
         }
@@ -170,7 +171,7 @@ mod tests {
             DEVICE_RESET,
             RESERVATIONS_RELEASED,
         ] {
-            attentions.establish(attention, Order::ResetsThenArrival);
+            attentions.establish(attention, Queueing::ResetsThenArrival);
         }
         assert_eq!(
             attentions.waiting(),
@@ -189,7 +190,7 @@ mod tests {
             DEVICE_RESET,
             BUS_RESET,
         ] {
-            attentions.establish(attention, Order::Precedence);
+            attentions.establish(attention, Queueing::Precedence);
         }
         assert_eq!(
             attentions.waiting(),
@@ -207,7 +208,7 @@ mod tests {
     fn repeats_are_kept_in_order_of_arrival_up_to_the_bound() {
         let mut attentions = Attentions::default();
         for _ in 0..ATTENTIONS_MAX + 3 {
-            attentions.establish(RESERVATIONS_PREEMPTED, Order::Arrival);
+            attentions.establish(RESERVATIONS_PREEMPTED, Queueing::Arrival);
         }
         assert_eq!(
             attentions.waiting(),

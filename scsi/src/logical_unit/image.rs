@@ -10,7 +10,7 @@
 //! Invariants: what is emitted parses to an equal unit; a parser never panics, allocates no more than a
 //! small multiple of what it was given, and takes no state that breaks the invariants of a unit.
 
-use super::attention::{Attentions, Order};
+use super::attention::{Attentions, Queueing};
 use super::behaviour::{Behaviour, Difference};
 use super::config::{Config, SERIAL_MAX};
 use super::nexus::Nexus;
@@ -125,7 +125,7 @@ impl LogicalUnit {
         if both_exist && !config.behaviour.has(Difference::NoCompatibleHandling) {
             return Err(from.field("an SPC-2 reservation beside registrations"));
         }
-        let order = Order::of(config.behaviour);
+        let order = Queueing::of(config.behaviour);
         let mut nexuses = BTreeMap::new();
         for _ in 0..from.count(NEXUSES_MAX, "too many nexuses")? {
             let nexus = from.nexus()?;
@@ -492,7 +492,7 @@ mod tests {
         let mut unit = LogicalUnit::new(Config::default());
         let mut bent = Attentions::default();
         for attention in [released, reset, released] {
-            bent.establish(attention, Order::Arrival);
+            bent.establish(attention, Queueing::Arrival);
         }
         unit.nexuses.insert(nexus(1, 1), bent);
         let back = LogicalUnit::from_image(&unit.to_image()).unwrap();

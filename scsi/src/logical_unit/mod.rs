@@ -67,7 +67,7 @@ use crate::reservation::{Attention, Key, PersistentState};
 use crate::wire::cdb::Cdb;
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
-use attention::{Attentions, COMMANDS_CLEARED, Order, POWER_ON, UNRELATED};
+use attention::{Attentions, COMMANDS_CLEARED, POWER_ON, Queueing, UNRELATED};
 use persistent::{Effects, Persistent, Registrant, Surroundings};
 use refused::Refused;
 use std::collections::BTreeMap;
@@ -288,8 +288,8 @@ impl LogicalUnit {
     }
 
     /// In which order attentions leave.
-    fn order(&self) -> Order {
-        Order::of(self.config.behaviour)
+    fn order(&self) -> Queueing {
+        Queueing::of(self.config.behaviour)
     }
 
     /// Does the unit differ in this?
@@ -320,7 +320,7 @@ impl LogicalUnit {
             self.make_room_for_a_nexus()?;
             let mut attentions = Attentions::default();
             if self.power_cycled {
-                attentions.establish(POWER_ON, Order::Precedence);
+                attentions.establish(POWER_ON, Queueing::Precedence);
             }
             self.nexuses.insert(nexus.clone(), attentions);
         }

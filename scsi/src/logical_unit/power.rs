@@ -4,7 +4,7 @@
 //! The medium is the caller's: [`super::MemoryMedia::power_loss`] drops its cache.
 
 use super::LogicalUnit;
-use super::attention::{Attentions, Order, POWER_ON};
+use super::attention::{Attentions, POWER_ON, Queueing};
 use super::tasks::TaskSet;
 
 impl LogicalUnit {
@@ -19,7 +19,7 @@ impl LogicalUnit {
         self.power_cycled = true;
         for attentions in self.nexuses.values_mut() {
             *attentions = Attentions::default();
-            attentions.establish(POWER_ON, Order::Precedence);
+            attentions.establish(POWER_ON, Queueing::Precedence);
         }
     }
 }

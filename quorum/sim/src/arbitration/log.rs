@@ -168,9 +168,9 @@ pub(crate) struct Done {
 
 /// All that a log holds.
 #[derive(Default)]
-struct Found(Vec<u64>);
+struct Replayed(Vec<u64>);
 
-impl Replay for Found {
+impl Replay for Replayed {
     fn checkpoint(&mut self, _upto: Lsn, state: &[u8]) {
         self.0 = state.chunks_exact(8).map(token).collect();
     }
@@ -257,7 +257,7 @@ impl Quorum {
         rng: &mut Rng,
     ) -> Result<Done, String> {
         self.open.remove(&node);
-        let mut found = Found::default();
+        let mut found = Replayed::default();
         let recovered = match qlog::open(self.port.clone(), &mut found) {
             Ok(recovered) => recovered,
             Err(OpenError::Read { .. }) => return Ok(self.done(false)),

@@ -54,7 +54,7 @@ struct Sender {
 
 /// What one query has found.
 #[derive(Debug)]
-struct Found {
+struct Queried {
     setting: String,
     flushed: u64,
     senders: BTreeMap<u8, Sender>,
@@ -85,7 +85,7 @@ impl Links {
 
     fn judge(
         &mut self,
-        found: &Found,
+        found: &Queried,
         written: &BTreeSet<u8>,
         has_reloaded: bool,
     ) -> BTreeMap<u8, Link> {
@@ -131,7 +131,7 @@ fn is_asleep(rows: &[String]) -> bool {
     })
 }
 
-fn parse(rows: &[String]) -> Option<Found> {
+fn parse(rows: &[String]) -> Option<Queried> {
     let (head, rows) = rows.split_first()?;
     let (setting, flushed) = head.strip_prefix("f|")?.rsplit_once('|')?;
     let mut senders = BTreeMap::new();
@@ -153,7 +153,7 @@ fn parse(rows: &[String]) -> Option<Found> {
             .and_modify(|one| *one = Sender::default())
             .or_insert(sender);
     }
-    Some(Found {
+    Some(Queried {
         setting: setting.to_owned(),
         flushed: flushed.parse().ok()?,
         senders,

@@ -178,7 +178,7 @@ pub struct Service {
 
     net: Net,
     resources: Resources,
-    copies: copies::Copies,
+    copies: copies::Replication,
     callers: Callers,
     stored: Stored,
 
@@ -414,7 +414,7 @@ impl Service {
                 }
                 Output::Message(to, message) => self.send(&to, &message),
                 Output::Monitor(order) => self.order_monitor(order),
-                Output::Answer { ticket, answer } if copies::Copies::owns(ticket) => {
+                Output::Answer { ticket, answer } if copies::Replication::owns(ticket) => {
                     self.copies.answered(ticket, &answer);
                 }
                 Output::Answer { ticket, answer } => self.people.answered(ticket, answer),

@@ -255,7 +255,7 @@ impl Service {
             moving: BTreeMap::new(),
             state: places.state.clone(),
             canvass: super::canvass::Canvass::new(places),
-            copies: super::copies::Copies::new(places),
+            copies: super::copies::Replication::new(places),
             ending: None,
             forgets: false,
             next_seat: None,

@@ -38,12 +38,12 @@ pub struct BoundedReservations {
 struct Handle {
     worker: Worker<Box<dyn Reservations>, Exchange>,
     /// What was last sent on it.
-    sent: Order,
+    sent: Sequencing,
 }
 
 /// What a verb's place among others means to the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Order {
+enum Sequencing {
     Read,
     Preempt,
     Spc2Reserve,
@@ -53,7 +53,7 @@ enum Order {
     Strict,
 }
 
-impl Order {
+impl Sequencing {
     fn of(verb: &Verb) -> Self {
         match verb {
             Verb::TestUnitReady | Verb::ReadState | Verb::ReadCapabilities => Self::Read,
@@ -126,14 +126,14 @@ impl BoundedReservations {
             for companion in &self.companions {
                 worker.accompany(Arc::clone(companion));
             }
-            let sent = Order::Read;
+            let sent = Sequencing::Read;
             self.handles.push(Handle { worker, sent });
         }
         Ok(())
     }
 
     /// A handle that a verb can go on now.
-    fn free(&mut self, order: Order) -> Option<&mut Handle> {
+    fn free(&mut self, order: Sequencing) -> Option<&mut Handle> {
         let mut free = None;
         for (at, handle) in self.handles.iter_mut().enumerate() {
             if !handle.worker.owes() {
@@ -152,7 +152,7 @@ impl BoundedReservations {
 
     fn call(&mut self, verb: &Verb, bound: Duration) -> Called<Exchange> {
         let capabilities = Arc::clone(&self.capabilities);
-        let order = Order::of(verb);
+        let order = Sequencing::of(verb);
         let Some(handle) = self.free(order) else {
             return Called::Busy;
         };

@@ -8,8 +8,8 @@ use std::thread;
 use std::time::Duration;
 use thiserror::Error;
 
-/// What a thread is told.
-enum Order<T, R> {
+/// What a thread is asked to do.
+enum ToWorker<T, R> {
     /// Do this, and reply.
     Job(Box<dyn FnOnce(&mut T) -> R + Send>, SyncSender<R>),
     /// Have this with you until the end.
@@ -69,7 +69,7 @@ pub(super) fn spawn<E>(
 /// A thread that owns a `T`, seen from its caller.
 #[derive(Debug)]
 pub(super) struct Worker<T, R> {
-    orders: SyncSender<Order<T, R>>,
+    orders: SyncSender<ToWorker<T, R>>,
     owed: Option<Receiver<R>>,
     late: Option<R>,
 }
@@ -102,7 +102,11 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         }
         let (reply, replies) = sync_channel(1);
         // Nothing is under way, so that the thread takes what it is sent: this does not block.
-        if self.orders.send(Order::Job(Box::new(job), reply)).is_err() {
+        if self
+            .orders
+            .send(ToWorker::Job(Box::new(job), reply))
+            .is_err()
+        {
             return Called::Gone;
         }
         match replies.recv_timeout(bound) {
@@ -118,7 +122,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
     /// The thread has this with it, from its next job on. Never blocks.
     pub(super) fn accompany(&self, with: Companion) {
         // A thread that is stuck with so many that it has not taken needs no more; a dead one, none.
-        let _full_or_gone = self.orders.try_send(Order::Accompany(with));
+        let _full_or_gone = self.orders.try_send(ToWorker::Accompany(with));
     }
 
     /// Is a reply still owed? One that has come back since is late.
@@ -142,12 +146,12 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
 }
 
 /// Until nobody will ask again: what the thread has with it.
-fn serve<T, R>(value: &mut T, inbox: &Receiver<Order<T, R>>) -> Vec<Box<dyn Any>> {
+fn serve<T, R>(value: &mut T, inbox: &Receiver<ToWorker<T, R>>) -> Vec<Box<dyn Any>> {
     let mut companions = Vec::new();
     while let Ok(order) = inbox.recv() {
         match order {
-            Order::Accompany(make) => companions.push(make()),
-            Order::Job(job, reply) => {
+            ToWorker::Accompany(make) => companions.push(make()),
+            ToWorker::Job(job, reply) => {
                 let done = job(value);
                 if reply.send(done).is_err() {
                     // The worker was dropped: nobody will ask again.

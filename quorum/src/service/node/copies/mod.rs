@@ -63,7 +63,7 @@ struct Kept {
     asked: Option<(u64, u64)>,
 }
 
-pub(super) struct Copies {
+pub(super) struct Replication {
     places: Places,
     known: SharedMap<String, Group>,
     replicated: BTreeSet<String>,
@@ -75,7 +75,7 @@ pub(super) struct Copies {
     reported_at: Instant,
 }
 
-impl Copies {
+impl Replication {
     pub(super) fn new(places: &Places) -> Self {
         Self {
             places: places.clone(),
