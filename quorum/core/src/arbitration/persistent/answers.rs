@@ -1,0 +1,162 @@
+//! An answer of the disk: its attentions are noted, its path is judged, and the phase that waits for it continues.
+
+use super::leave::After;
+use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, trouble};
+use scsi::reservation::{
+    Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Refusal, Reply,
+    Unsent, Verb,
+};
+
+/// The sense key of a target port, or a disk, that does not serve now.
+const NOT_READY: u8 = 2;
+
+impl Persistent {
+    pub(super) fn on_answer(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
+        let Some(sent) = self.dispatch.take_back(id) else {
+            return;
+        };
+        // The driver's word for when it left is taken within what can be true.
+        let sent_at = sent_at.max(sent.sent_at).min(self.dispatch.now);
+        for attention in exchange.attentions {
+            self.note_attention(sent.path, attention);
+        }
+        if let Answer::Attention(attention) = &exchange.answer {
+            self.note_attention(sent.path, *attention);
+        }
+        self.paths.learn(sent.path, &sent.verb, &exchange.answer);
+        self.tell_trouble(sent.path, &sent.verb, &exchange.answer);
+        if let Phase::Owning(_) = &self.phase {
+            self.on_round_answer(id, sent.path, &sent.verb, sent_at, exchange.answer);
+            return;
+        }
+        if self.errand.awaited != Some(id) {
+            return;
+        }
+        self.errand.awaited = None;
+        if self.leave_asked && !matches!(self.phase, Phase::Leaving(_)) {
+            self.leave(After::Stop(self.farewell()));
+            return;
+        }
+        self.on_errand_answer(sent.path, &sent.verb, sent_at, exchange.answer);
+    }
+
+    fn on_errand_answer(&mut self, path: PathId, verb: &Verb, sent_at: Instant, answer: Answer) {
+        match answer {
+            Answer::Done(Reply::State(state)) => {
+                self.errand.stumbles = 0;
+                self.seen = Some(state.clone());
+                self.on_state(path, sent_at, &state);
+            }
+            Answer::Done(Reply::Capabilities(capabilities)) => {
+                self.errand.stumbles = 0;
+                self.capabilities = capabilities;
+                self.on_capabilities();
+            }
+            // A disk without REPORT CAPABILITIES tells nothing; what it has is found by trying.
+            Answer::Unsupported if *verb == Verb::ReadCapabilities => {
+                self.capabilities = Capabilities::default();
+                self.on_capabilities();
+            }
+            answer @ (Answer::Done(_)
+            | Answer::Conflict { .. }
+            | Answer::Attention(_)
+            | Answer::Refused(_)
+            | Answer::Unsupported
+            | Answer::OutcomeUnknown(_)
+            | Answer::NotSent(_)) => self.on_other_answer(path, verb, sent_at, &answer),
+        }
+    }
+
+    fn on_state(&mut self, path: PathId, sent_at: Instant, state: &PersistentState) {
+        match &self.phase {
+            Phase::Probing => self.probe_state(state),
+            Phase::Registering(_) => self.registering_state(state),
+            Phase::Challenge(_) => self.challenge_state(state),
+            Phase::Win(_) => self.win_state(path, sent_at, state),
+            Phase::Leaving(_) => self.leave_state(path, state),
+            Phase::Idle | Phase::Owning(_) | Phase::Resting { .. } | Phase::Stopped(_) => {}
+        }
+    }
+
+    fn on_capabilities(&mut self) {
+        match &self.phase {
+            Phase::Probing => self.read_state(),
+            Phase::Challenge(_) => self.challenge_capabilities(),
+            Phase::Win(_) => self.win_capabilities(),
+            Phase::Idle
+            | Phase::Registering(_)
+            | Phase::Owning(_)
+            | Phase::Leaving(_)
+            | Phase::Resting { .. }
+            | Phase::Stopped(_) => {}
+        }
+    }
+
+    /// Everything but a state and capabilities: the answers to changes, and reads that failed.
+    fn on_other_answer(&mut self, path: PathId, verb: &Verb, sent_at: Instant, answer: &Answer) {
+        match answer {
+            Answer::NotSent(Unsent::NoPath(_) | Unsent::NotPermitted(_)) => self.paths.fail(path),
+            Answer::NotSent(_) | Answer::OutcomeUnknown(_) => self.paths.shun(path),
+            // A port in standby, or one that is not there yet: another may do better.
+            Answer::Refused(Refusal::Sense(sense)) if sense.key == NOT_READY => {
+                self.paths.shun(path);
+            }
+            Answer::Done(_)
+            | Answer::Conflict { .. }
+            | Answer::Attention(_)
+            | Answer::Refused(_)
+            | Answer::Unsupported => {}
+        }
+        if verb.is_read() {
+            if self.phase == Phase::Probing && matches!(answer, Answer::Conflict { .. }) {
+                // PERSISTENT RESERVE IN conflicts only under an SPC-2 reservation (SPC-2 5.5.1).
+                self.refuse(Refused::OtherProtocol);
+            } else if self.phase == Phase::Probing && *answer == Answer::Unsupported {
+                self.refuse(Refused::Unsupported("persistent reservations".into()));
+            } else {
+                self.stumble(answer);
+            }
+            return;
+        }
+        match &self.phase {
+            Phase::Registering(_) => self.registered(path, verb, sent_at, answer),
+            Phase::Challenge(_) => self.taken(verb, answer),
+            Phase::Win(_) => self.win_answer(path, verb, answer),
+            Phase::Leaving(_) => self.leave_answer(path, verb, answer),
+            Phase::Idle
+            | Phase::Probing
+            | Phase::Owning(_)
+            | Phase::Resting { .. }
+            | Phase::Stopped(_) => {}
+        }
+    }
+
+    fn note_attention(&mut self, path: PathId, attention: Attention) {
+        match attention.kind() {
+            AttentionKind::PowerOn | AttentionKind::Reset => self.attentions.reset = true,
+            AttentionKind::ReservationsPreempted
+            | AttentionKind::ReservationsReleased
+            | AttentionKind::RegistrationsPreempted => self.attentions.preempted = true,
+            AttentionKind::NexusLoss | AttentionKind::CommandsCleared | AttentionKind::Other => {}
+        }
+        if attention.kind() == AttentionKind::PowerOn {
+            // The generation has started again at zero.
+            if let Phase::Owning(owning) = &mut self.phase {
+                owning.doubt_aptpl();
+            } else if let Phase::Win(win) = &mut self.phase {
+                win.doubt_aptpl();
+            }
+        }
+        self.dispatch.tell(Event::Attention { path, attention });
+    }
+
+    fn tell_trouble(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
+        if let Some(why) = trouble(answer) {
+            self.dispatch.tell(Event::Trouble {
+                path,
+                verb: verb.name(),
+                why,
+            });
+        }
+    }
+}
