@@ -68,6 +68,17 @@ fn a_survivor_recovers_on_its_own_disk_when_the_deciding_node_is_lost() {
     assert_eq!(hosted(&world, "b")["decides_alone"], "b");
 }
 
+#[test]
+fn a_destroyed_cluster_suggests_a_command_that_works_without_its_hosted_disk() {
+    let world = two_nodes();
+    let page = world.text("b", "cluster destroy --yes");
+    assert!(page.contains("the disk of a is released"), "{page}");
+    assert!(page.contains("qctl cluster create NAME   ("), "{page}");
+    let address = format!("--address={}", world.address("a"));
+    let create = ["cluster", "create", "beta", "--name=a", &address];
+    world.run("a", &create).done();
+}
+
 /// Waits until exactly the disks of these machines vote, and every disk has the log.
 fn settles_on(world: &World, host: &str, voters: &[&str]) {
     until("the set of disks to settle", || {
