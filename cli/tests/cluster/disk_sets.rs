@@ -181,6 +181,8 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
     recover(&["--yes"]).refused(107, "c does not answer");
     recover(&["--without=b", "--without=c", "--yes"]).refused(107, "b is on");
     recover(&["--without=c"]).refused(107, "would give up");
+    let copy_of_b = world.file("b").join("state/database");
+    let before = std::fs::read(&copy_of_b).unwrap();
     recover(&["--without=c", "--yes"]).done();
     until("b to follow", || {
         let status = world.run("b", &["status"]).document;
@@ -195,4 +197,23 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
     until_owner(&world, "b");
     assert_eq!(shop(&world, "b"), "closed");
     assert_eq!(disks(&world, "b")["list"][0]["disk"], new.disk.as_str());
+
+    // A loss of power takes the recovery out of its copy. It leaves the old disks alone until it hears the owner.
+    world.kill_host("b");
+    std::fs::write(&copy_of_b, before).unwrap();
+    let _service = world.serve("b");
+    until("b to wait for the recovery", || {
+        let status = world.run("b", &["status"]).document.to_string();
+        status
+            .contains("has given the quorum disks up")
+            .then_some(())
+    });
+    world.run("a", &["cluster", "start"]).done();
+    until("b to have the recovery again", || {
+        let status = world.run("b", &["status"]).document;
+        let waits = status.to_string().contains("has given the quorum disks up");
+        (status["owner"].is_string() && !waits).then_some(())
+    });
+    set(&world, "b", "open again");
+    assert_eq!(shop(&world, "a"), "open again");
 }

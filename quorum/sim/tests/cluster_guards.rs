@@ -142,7 +142,10 @@ const MEMBERSHIP: &[(membership::Guard, Witness)] = &[
         membership::Guard::EveryNodeAnswers,
         Script("an_evicted_node_is_asked_for_its_promise_too"),
     ),
-    (membership::Guard::RemovedNodesAreMissed, Seed(5_000_069)),
+    (
+        membership::Guard::RemovedNodesAreMissed,
+        Script("promises_keep_no_group_running_just_after_an_eviction"),
+    ),
     (
         membership::Guard::PromiseNamesLife,
         Script("a_promise_to_a_former_life_is_worth_nothing"),
@@ -544,8 +547,16 @@ const DISKS: &[(disks::Guard, Witness)] = &[
         Script("a_record_on_one_disk_is_done_only_with_the_next_epoch"),
     ),
     (disks::Guard::LeadingDiskIsTaken, Seed(9_001_650)),
-    (disks::Guard::DecisionMovesFirst, Seed(297)),
+    (disks::Guard::DecisionMovesFirst, Seed(265)),
     (disks::Guard::ThreeMachinesVote, Seed(105)),
+    (
+        disks::Guard::NoteOutlastsTheRecovery,
+        Script("a_copy_from_before_a_recovery_takes_none_of_the_old_disks"),
+    ),
+    (
+        disks::Guard::NoteOutlastsTheAgreement,
+        Script("a_short_term_on_the_old_disks_does_not_release_a_node_that_has_agreed"),
+    ),
 ];
 
 /// What comes out of the scripts that the environment names, without each of the guards, or without one: for who writes them.

@@ -46,6 +46,8 @@ fn sets_keep_their_promises_and_heal() {
             "{what}: {count} times in {seeds} clusters"
         );
     }
+    let recovered = counts.get("operator: recover").copied().unwrap_or(0);
+    assert!(recovered * 2 >= seeds as u64, "{recovered} recoveries");
 }
 
 #[test]

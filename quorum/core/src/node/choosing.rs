@@ -45,7 +45,7 @@ impl Node {
     }
 
     /// Does the copy of that node name the same quorum disk as this one's?
-    pub(super) fn knows_same_disk(&self, node: NodeNumber) -> bool {
+    pub(crate) fn knows_same_disk(&self, node: NodeNumber) -> bool {
         self.membership.disk_known_by(node) == Some(self.views.views.cluster.disk_since)
     }
 

@@ -192,7 +192,9 @@ impl World {
         let files = &self.hosts[&number].files;
         let old = usize::try_from(rng.below(files.len() as u64)).unwrap_or(0);
         let (name, file) = match rng.below(10) {
-            0..=5 => ("fault: restart", files.back().cloned()),
+            draw if draw < 6 || self.awaits_the_recovered_log(number) => {
+                ("fault: restart", files.back().cloned())
+            }
             6..=8 => ("fault: restart with an older copy", files.get(old).cloned()),
             _ => ("fault: restart without a copy", None),
         };

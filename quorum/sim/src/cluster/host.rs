@@ -68,6 +68,8 @@ pub(super) struct Host {
     pub(super) seat: Seat,
     /// The set of disks that its copy has last named.
     pub(super) set: Option<LastSet>,
+    /// The note that it has given its disks up for a recovery.
+    pub(super) given_up: Option<u64>,
     pub(super) monitors: Monitors,
     /// When it is looked after next, by the world's time.
     pub(super) wakes_at: Option<Instant>,
@@ -98,6 +100,7 @@ impl Host {
             custody: Custody::new(Start::default()),
             seat: Seat::default(),
             set: None,
+            given_up: None,
             monitors: Monitors::default(),
             wakes_at: None,
         }
@@ -108,6 +111,7 @@ impl Host {
         let start = Start {
             came_to: self.seat.wwid.clone(),
             set: self.set.clone(),
+            given_up: self.given_up,
             ..Start::default()
         };
         self.custody = Custody::new(start).with_guards(guards);

@@ -17,7 +17,7 @@
 //! | what a node's custody orders of its disks; the driver of arbitration, and that of the log | `slots`; `contender`, `writer` |
 //! | the disks; sets of them | `disks`; `sets` |
 //! | disks that nodes and witnesses host | `hosted` |
-//! | a cluster that is begun anew on another disk | `recovery` |
+//! | a cluster that is begun anew on another disk; after a lost majority | `recovery`; `lost_majority` |
 //! | hosts that no network leads to | `cables` |
 //! | the log on the disk, and what is in it | `log`, `truth` |
 //! | what people ask for | `people` |
@@ -45,11 +45,11 @@ mod guests;
 mod host;
 mod hosted;
 mod log;
+mod lost_majority;
 mod monitors;
 mod one_fault;
 mod people;
 mod plan;
-#[cfg(feature = "script")]
 mod recovery;
 #[cfg(feature = "script")]
 pub mod script;

@@ -3,6 +3,7 @@
 use super::World;
 use super::checkers::Checkers;
 use super::first::{GROUPS, node_name};
+use super::lost_majority;
 use super::people::PATIENCE;
 use super::transitions::Standing;
 use super::world::Chances;
@@ -151,6 +152,9 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     if hosts_disks(seed) && !world.is_broken() {
         lose_a_machine(&mut world, &mut way);
     }
+    if has_sets && !world.is_broken() {
+        lost_majority::play(&mut world, &mut way);
+    }
     Report::of(world)
 }
 
@@ -200,7 +204,7 @@ fn world(rng: &mut Rng, guards: Guards) -> World {
 }
 
 /// Everything works again, and the operator sees to what the cluster leaves to people.
-fn heal(world: &mut World) {
+pub(super) fn heal(world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
     mend(world);
     if recovers(world) {
@@ -313,7 +317,7 @@ pub(super) fn recovers(world: &mut World) -> bool {
 
 /// So long after the last fault everything runs again: a cold start, two takeovers, and the leases of a lost owner. Whoever had
 /// asked a node that was evicted asks another one.
-fn settles(times: &ClusterTimes, goes_places: bool) -> Duration {
+pub(super) fn settles(times: &ClusterTimes, goes_places: bool) -> Duration {
     let turns = times.turn() * 2 + times.elsewhere(times.lease) * 2;
     // On the way to another disk both may have to be taken, one after the other.
     let turns = turns * if goes_places { 2 } else { 1 };

@@ -13,12 +13,14 @@ use quorum_core::views::DiskPlace;
 
 impl World {
     /// Somebody copies the quorum disk.
+    #[cfg(feature = "script")]
     pub(super) fn keep_disk(&mut self) {
         let disk = self.quorum_disk();
         self.kept_disk = self.disks[disk].log.copied();
     }
 
     /// That copy takes its place, and so the disk has lost what it had acknowledged since.
+    #[cfg(feature = "script")]
     pub(super) fn put_disk_back(&mut self) -> Result<(), String> {
         let disk = self.quorum_disk();
         let copy = std::mem::take(&mut self.kept_disk);
@@ -26,6 +28,29 @@ impl World {
         let log = self.disks[disk].log.read();
         self.truth.lose(log.ok_or("the copy is no log")?);
         Ok(())
+    }
+
+    /// This node is asked to give its disks up. Does it agree?
+    pub(super) fn give_disks_up(&mut self, number: u8) -> bool {
+        let mut note = None;
+        self.with_custody(number, |custody, node, now| {
+            note = custody.give_disks_up(node, now);
+            custody.settle(node, now);
+        });
+        if note.is_some() {
+            self.tell(number, || "gives its disks up".into());
+            self.host(number).given_up = note;
+        }
+        note.is_some()
+    }
+
+    /// As `qctl cluster start --from-disk` does.
+    pub(super) fn start_from_disk(&mut self, number: u8) {
+        self.with_custody(number, |custody, node, now| {
+            custody.abandon_recovery(node, now);
+            node.take_log(now);
+            custody.settle(node, now);
+        });
     }
 
     /// The copy of this host counts from now on, on a disk of that name. Its service does not run.

@@ -134,6 +134,11 @@ impl World {
                     self.keep_seat(number, *disk);
                 }
             }
+            Output::RemoveNote => {
+                self.count("recovery abandoned");
+                self.tell(number, || "removes its note".into());
+                self.host(number).given_up = None;
+            }
             Output::Report(report)
                 if self.has_set
                     && !matches!(report, quorum_core::tenancy::custody::Report::Event(_)) =>

@@ -106,9 +106,9 @@ impl Truth {
     }
 
     /// People have begun the cluster anew with this.
-    #[cfg(feature = "script")]
     pub(super) fn begins_anew(&mut self, log: Database) {
         self.requests.clear();
+        self.proposed.clear();
         self.database = log;
     }
 

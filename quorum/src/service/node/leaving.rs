@@ -157,7 +157,7 @@ impl Service {
     /// Whoever has left takes part again in its service's next life. So that begins now, if it has.
     pub(super) fn return_to_cluster(&mut self, ask: Ask, wish: &ReturnToCluster) {
         if wish.from_disk {
-            self.take_disks_again();
+            self.abandon_recovery();
         }
         if wish.alone {
             self.node.start_alone(clock());

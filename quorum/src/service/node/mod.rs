@@ -234,7 +234,6 @@ impl Service {
     #[must_use]
     pub fn run(mut self) -> bool {
         end_with_any_thread();
-        self.heed_note();
         if self.seat.without_disk {
             self.ask_quorum_disk();
         }

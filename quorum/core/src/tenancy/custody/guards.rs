@@ -35,4 +35,8 @@ crate::guards::guards! {
     DecisionMovesFirst,
     /// From three machines on, three hosted disks vote.
     ThreeMachinesVote,
+    /// A node that has agreed to a recovery keeps its note when it hears of the recovery.
+    NoteOutlastsTheRecovery,
+    /// It does not take an owner for the end of the recovery while other nodes may still agree.
+    NoteOutlastsTheAgreement,
 }

@@ -44,6 +44,8 @@ pub enum Output {
     HasReturned,
     /// These are the disks of the set that this machine has found. Its service begins at one of them when it starts.
     Voters(Vec<(Slot, DiskPlace)>),
+    /// Remove the note of [`Custody::give_disks_up`](super::Custody::give_disks_up). One that stays ends again after the next start.
+    RemoveNote,
     /// For people.
     Report(Report),
 }

@@ -36,6 +36,10 @@ pub(super) struct Orders {
 }
 
 impl Orders {
+    pub(super) fn push(&mut self, output: Output) {
+        self.queue.push_back(output);
+    }
+
     pub(super) fn poll(&mut self) -> Option<Output> {
         self.queue.pop_front()
     }
@@ -74,7 +78,7 @@ impl<'a> Link<'a> {
     }
 
     pub(super) fn push(&mut self, output: Output) {
-        self.orders.queue.push_back(output);
+        self.orders.push(output);
     }
 
     pub(super) fn report(&mut self, report: Report) {

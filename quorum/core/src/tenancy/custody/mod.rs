@@ -15,6 +15,7 @@
 //! before it looks at any news. So its decisions are the same whether a driver drains after each message or after many.
 
 mod contention;
+mod giving_up;
 mod guards;
 mod io;
 mod last_set;
@@ -24,6 +25,7 @@ mod single;
 mod term_log;
 
 pub use contention::{Contention, Step, Turn};
+pub use giving_up::AGREEMENT_MAX;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use io::{
@@ -35,8 +37,8 @@ pub use link::OWNER;
 pub use term_log::{Replayed, TermLog};
 
 use crate::Instant;
-use crate::membership::Role;
 use crate::node::{self, DiskOrder, Node, Now};
+use giving_up::GivenUp;
 use link::{Link, Orders};
 use several::Several;
 use single::Single;
@@ -52,6 +54,8 @@ pub struct Start {
     pub returns: bool,
     /// The set of disks that the machine has last known.
     pub set: Option<LastSet>,
+    /// The note of [`Custody::give_disks_up`], if the machine has one.
+    pub given_up: Option<u64>,
 }
 
 /// A node's quorum disks.
@@ -60,7 +64,7 @@ pub struct Custody {
     disks: Disks,
     orders: Orders,
     /// It leaves the disks alone, whatever the node wants.
-    abstains: bool,
+    given_up: Option<GivenUp>,
     /// What the node has wanted last.
     wish: Option<DiskOrder>,
 }
@@ -76,9 +80,9 @@ impl Custody {
     #[must_use]
     pub fn new(start: Start) -> Self {
         Self {
+            given_up: start.given_up.map(GivenUp::noted),
             disks: Disks::Single(Box::new(Single::new(Slot::FIRST, start))),
             orders: Orders::default(),
-            abstains: false,
             wish: None,
         }
     }
@@ -100,6 +104,7 @@ impl Custody {
     pub fn settle(&mut self, node: &mut Node, now: Now) {
         loop {
             self.choose_rules(node, now);
+            self.follow_recovery(node, now);
             while let Some(output) = node.poll_output() {
                 self.route(node, now, output);
             }
@@ -145,7 +150,7 @@ impl Custody {
             if is_wish {
                 self.wish = Some(order);
             }
-            if !(is_wish && self.abstains) {
+            if !(is_wish && self.has_given_disks_up()) {
                 self.order_disk(node, now, order);
             }
             return;
@@ -165,25 +170,6 @@ impl Custody {
             Disks::Single(single) => single.order_disk(link, order),
             Disks::Several(several) => several.order_disk(link, order),
         }
-    }
-
-    /// While the disks are given up for a recovery, this node takes none of them, even if a majority comes back. Returns false, and
-    /// changes nothing, when it is asked to abstain while the cluster has an owner.
-    pub fn abstain(&mut self, node: &mut Node, now: Now, abstains: bool) -> bool {
-        if abstains && Self::knows_an_owner(node, now) {
-            return false;
-        }
-        if std::mem::replace(&mut self.abstains, abstains) != abstains {
-            let order = self.wish.filter(|_| !abstains);
-            self.order_disk(node, now, order.unwrap_or(DiskOrder::Withdraw));
-        }
-        true
-    }
-
-    /// Is this node the owner, or does it have a lease of one?
-    #[must_use]
-    pub fn knows_an_owner(node: &Node, now: Now) -> bool {
-        matches!(node.role(now.at), Role::Owner { .. } | Role::Member { .. })
     }
 
     /// A cluster has a set of disks from the first wish for one on. It has a single disk again after a recovery.

@@ -2,9 +2,16 @@
 
 use super::Checkers;
 use crate::cluster::World;
+use quorum_core::ids::Position;
 use quorum_core::node::Answer;
 
 impl Checkers {
+    /// The cluster begins anew with this copy. What only a node that is off had is lost, as the operator was warned.
+    pub(crate) fn begin_anew(&mut self, copy: Position, has_all: bool) {
+        self.everywhere = Position::START;
+        self.done.retain(|_, position| has_all || *position <= copy);
+    }
+
     /// A request was answered.
     pub(crate) fn answered(&mut self, ticket: u64, answer: &Answer) {
         if let Answer::Done { position, .. } = answer

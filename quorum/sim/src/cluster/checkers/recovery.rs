@@ -81,6 +81,12 @@ pub(super) fn is_complete(world: &World) -> Option<String> {
         if has_left(world, *number) {
             continue;
         }
+        if host.node.is_some() && host.custody.has_given_disks_up() {
+            return Some(format!(
+                "{number} waits for a recovery after everything was healed{}",
+                state(world)
+            ));
+        }
         let role = host
             .node
             .as_ref()

@@ -171,7 +171,7 @@ impl Script {
             "alone" => world.with(place(0)?, Node::start_alone),
             "keep-disk" => world.keep_disk(),
             "put-back" => world.put_disk_back()?,
-            "from-disk" => world.with(place(0)?, Node::take_log),
+            "from-disk" => world.start_from_disk(place(0)?),
             "recover" => world.recover(place(0)?, words.at(1)?)?,
             "apart" => {
                 world.network.cut_between(&[place(0)?], &[place(1)?]);
@@ -215,11 +215,7 @@ impl Script {
                 }
             }
             "abstains" => {
-                let mut does = false;
-                world.with_custody(place(0)?, |custody, node, now| {
-                    does = custody.abstain(node, now, true);
-                    custody.settle(node, now);
-                });
+                let does = world.give_disks_up(place(0)?);
                 return Ok(if does { "" } else { "refused" }.into());
             }
             "wipe" => {

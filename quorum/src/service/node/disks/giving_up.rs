@@ -1,37 +1,51 @@
 //! A majority of the quorum disks is lost for good: every node agrees before the cluster begins anew on another disk.
 //!
 //! The lost disks may come back. So each node that is on notes in a file that it takes none of them any more, and for a node that is
-//! off a person has to say so. The note ends when the node has a lease of an owner, or the copy of a recovery.
+//! off a person has to say so. The core's [`Custody`] decides how long the note binds.
 
 use crate::host::now;
 use crate::service::admin::{Ask, Problem};
 use crate::service::files;
 use crate::service::node::inquiries::{Inquiries, Outcome};
-use crate::service::node::{Service, clock, telling};
+use crate::service::node::{Seat, Service, clock, telling};
 use crate::service::requests::{GiveUpDisks, GivenUp};
 use quorum_core::change::code;
 use quorum_core::ids::{NodeNumber, Position};
 use quorum_core::node::Message;
-use quorum_core::tenancy::custody::Custody;
+use quorum_core::tenancy::custody::{AGREEMENT_MAX, Custody};
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::path::Path;
 
-/// The note, in the state folder. It holds the time of the last recovery that the copy knew.
+/// The note, in the state folder. It holds the time of the last recovery that the copy knew, and the cluster's id.
 const NOTE: &str = "disks-given-up";
-
-/// A node that is heard answers within this time.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The exit code of what may work in a moment.
 const NOT_YET: u8 = 2;
 
-/// What this node has asked of others, and what it has promised.
+/// The note of this seat's cluster. One that cannot be read binds all the same, until the cluster has an owner.
+pub(super) fn read_note(folder: &Path, seat: &Seat) -> Option<u64> {
+    let note = files::read(&folder.join(NOTE), 256).transpose()?;
+    let text = note.ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    recovery_in(&text.unwrap_or_default(), &seat.cluster)
+}
+
+fn recovery_in(note: &str, own: &str) -> Option<u64> {
+    let (recovered, cluster) = note.split_once(' ').unwrap_or((note, own));
+    match recovered.parse() {
+        Ok(recovered) => (cluster.trim_end() == own).then_some(recovered),
+        Err(_) => Some(u64::MAX),
+    }
+}
+
+/// What people should know of a node that has given its disks up.
+pub(super) const TROUBLE: &str = "this machine has given the quorum disks up for `qctl cluster recover`, and waits for the node \
+    that recovers. If that was abandoned, on every node: qctl cluster start --from-disk";
+
+/// What this node has asked of others.
 #[derive(Debug, Default)]
 pub(in crate::service::node) struct GivingUp {
     /// Each node answers with its copy, and with why it does not agree.
     answers: Inquiries<(Position, Option<String>)>,
-    /// It has noted that it takes no disk; this was the last recovery then.
-    noted: Option<u64>,
 }
 
 impl GivingUp {
@@ -44,18 +58,12 @@ impl GivingUp {
     ) {
         self.answers.came(from, ticket, (copy, why));
     }
-
-    pub(super) fn trouble(&self) -> Option<String> {
-        let text = "this machine has given the quorum disks up for `qctl cluster recover`, and waits for the node that recovers. If that \
-                    was abandoned, on every node: qctl cluster start --from-disk";
-        self.noted.map(|_| text.to_owned())
-    }
 }
 
 impl Service {
     /// Somebody is about to recover the cluster on this node.
     pub(in crate::service::node) fn give_up_disks(&mut self, ask: Ask, wish: GiveUpDisks) {
-        if wish.ends && self.disks.giving_up.noted.is_some() {
+        if wish.ends && self.disks.custody.has_given_disks_up() {
             // The recovery writes this node's copy anew.
             self.asked_to_stop = true;
             return ask.reply.answer(GivenUp { copies: [].into() });
@@ -66,7 +74,7 @@ impl Service {
         };
         let all = others.iter().copied().chain([self.me]).collect();
         let giving_up = &mut self.disks.giving_up;
-        let (ticket, binds) = (giving_up.answers.begin(ask, ANSWER_MAX, all), wish.binds);
+        let (ticket, binds) = (giving_up.answers.begin(ask, AGREEMENT_MAX, all), wish.binds);
         self.send_or_keep(&others, &Message::GiveUp { ticket, binds });
         self.give_up_for(self.me, ticket, binds);
     }
@@ -129,60 +137,31 @@ impl Service {
 
     /// The note is durable before the answer leaves. This thread waits for that, since no owner gives leases anyway.
     fn agree_to_give_up(&mut self, binds: bool) -> Result<(), String> {
-        if Custody::knows_an_owner(&self.node, clock()) {
-            return Err("it knows an owner, so a majority of the quorum disks works".into());
+        let has_owner = || "it knows an owner, so a majority of the quorum disks works".to_owned();
+        if !binds {
+            let knows_one = Custody::knows_an_owner(&self.node, clock());
+            return if knows_one { Err(has_owner()) } else { Ok(()) };
         }
-        if binds {
-            let recovered = self.last_recovery();
-            let note = self.state.join(NOTE);
-            let written = files::replace(&note, 0o644, recovered.to_string().as_bytes());
-            written.map_err(|why| format!("{}: {why}", note.display()))?;
-            self.abstain(recovered);
-            let text = "this machine has given the quorum disks up for a recovery";
-            self.journal.tell(telling::quorum_disk(text.into()));
-        }
+        let recovered = self.disks.custody.give_disks_up(&mut self.node, clock());
+        let text = format!("{} {}", recovered.ok_or_else(has_owner)?, self.seat.cluster);
+        let note = self.state.join(NOTE);
+        let written = files::replace(&note, 0o644, text.as_bytes());
+        written.map_err(|why| format!("{}: {why}", note.display()))?;
+        let text = "this machine has given the quorum disks up for a recovery";
+        self.journal.tell(telling::quorum_disk(text.into()));
         Ok(())
     }
 
-    fn last_recovery(&self) -> u64 {
-        self.node.views().cluster.disk_since.recovered_ms
+    /// A person has abandoned the recovery.
+    pub(in crate::service::node) fn abandon_recovery(&mut self) {
+        self.disks.custody.abandon_recovery(&mut self.node, clock());
     }
 
-    fn abstain(&mut self, recovered: u64) {
-        self.disks.giving_up.noted = Some(recovered);
-        self.disks.custody.abstain(&mut self.node, clock(), true);
-    }
-
-    /// A note outlasts the service. One that cannot be read binds all the same.
-    pub(in crate::service::node) fn heed_note(&mut self) {
-        let note = files::read(&self.state.join(NOTE), 64).transpose();
-        let Some(note) = note else { return };
-        let noted = note
-            .ok()
-            .and_then(|bytes| String::from_utf8(bytes).ok()?.parse().ok());
-        self.abstain(noted.unwrap_or(self.last_recovery()));
-        self.mind_giving_up();
-    }
-
-    /// The recovery is over, or a person has abandoned it.
-    pub(in crate::service::node) fn take_disks_again(&mut self) {
-        if self.disks.giving_up.noted.take().is_none() {
-            return;
-        }
-        // A note that stays ends again at the next start, in the same way.
+    pub(super) fn remove_note(&self) {
         let _stays = std::fs::remove_file(self.state.join(NOTE));
-        self.disks.custody.abstain(&mut self.node, clock(), false);
     }
 
     pub(in crate::service::node) fn mind_giving_up(&mut self) {
-        // The copy of the new owner comes later than its lease, and until then this node knows only the old disks.
-        let is_over = |noted: u64| {
-            self.last_recovery() > noted
-                || self.node.lease().acts(now()) && Custody::knows_an_owner(&self.node, clock())
-        };
-        if self.disks.giving_up.noted.is_some_and(is_over) {
-            self.take_disks_again();
-        }
         if self.disks.giving_up.answers.is_empty() {
             return;
         }
@@ -226,4 +205,19 @@ fn is_silent(node: &str) -> Problem {
         "start its service. If it is off, and is emptied or invited anew before it sees a disk again: add --without {node}"
     );
     Problem::new(code::REFUSED, what, next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::recovery_in;
+
+    #[test]
+    fn a_note_binds_its_own_cluster_and_a_damaged_one_binds_too() {
+        assert_eq!(recovery_in("17 alpha", "alpha"), Some(17));
+        assert_eq!(recovery_in("17 alpha", "beta"), None);
+        // Earlier programs wrote no cluster.
+        assert_eq!(recovery_in("17", "alpha"), Some(17));
+        assert_eq!(recovery_in("", "alpha"), Some(u64::MAX));
+        assert_eq!(recovery_in("no number", "alpha"), Some(u64::MAX));
+    }
 }

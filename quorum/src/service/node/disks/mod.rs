@@ -78,6 +78,7 @@ impl Disks {
             came_to: seat.wwid.clone(),
             without_disk: seat.without_disk,
             returns: seat.returns,
+            given_up: giving_up::read_note(&own.state_dir, seat),
         };
         let mut disks = Self {
             custody: Custody::new(start),
@@ -123,7 +124,9 @@ impl Disks {
     /// What people should know of the quorum disk.
     pub(super) fn troubles(&self) -> Vec<String> {
         let alone = self.silence.told();
-        let troubles = [alone, self.reports.unseen(), self.giving_up.trouble()];
+        let waits = self.custody.has_given_disks_up();
+        let waits = waits.then(|| giving_up::TROUBLE.to_owned());
+        let troubles = [alone, self.reports.unseen(), waits];
         troubles.into_iter().flatten().collect()
     }
 }
@@ -162,6 +165,7 @@ impl Service {
                     self.write_seat();
                 }
                 Output::Voters(found) => self.keep_seat_in_set(&found),
+                Output::RemoveNote => self.remove_note(),
                 Output::Report(report) => self.report(report),
                 // What a later core may ask for is none of this program's.
                 _ => {}

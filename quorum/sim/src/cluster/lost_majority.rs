@@ -1,0 +1,179 @@
+//! A healed cluster loses a majority of its disks, and an operator recovers it as `qctl cluster recover` does.
+//!
+//! ```text
+//!   disks fall silent, a node may be off ─► each node that is on agrees ─► the newest copy begins anew ─► all faults ─► healed
+//!                                                 └─ one knows an owner: the recovery is abandoned ──────────┘
+//! ```
+//!
+//! The lost disks may come back at any moment. What does not happen: a node that was off sees them before it is emptied, or
+//! the copy that begins anew is lost before the new log has it. The command fails then, and the operator repeats it.
+
+use super::World;
+use super::checkers::Checkers;
+use super::host::Seat;
+use super::plan::{heal, settles};
+use super::sets::index;
+use crate::phases::{get_somewhere, suffer};
+use crate::rng::Rng;
+use quorum_core::database::Database;
+use quorum_core::ids::{NodeNumber, Position};
+use quorum_core::membership::Role;
+use quorum_core::node::Node;
+use quorum_core::tenancy::custody::AGREEMENT_MAX;
+use quorum_core::update::Copy;
+use std::time::Duration;
+
+/// So many leases long things go wrong afterwards.
+const SUFFERS: u32 = 15;
+
+/// The disk that the cluster begins anew on.
+const NEW: &str = "wwid-new";
+
+impl World {
+    /// Is this host seated at the new disk, whose log is still empty?
+    pub(super) fn awaits_the_recovered_log(&self, number: u8) -> bool {
+        let disk = &self.disks[self.hosts[&number].seat.disk];
+        let has_begun = |log: Database| log.position() > Position::START;
+        disk.wwid == NEW && !disk.log.read().is_some_and(has_begun)
+    }
+}
+
+pub(super) fn play(world: &mut World, rng: &mut Rng) {
+    if world.voters().len() < 3 {
+        return;
+    }
+    let nodes = lose(world, rng);
+    if agree(world, rng, &nodes) {
+        recover(world, rng, &nodes);
+    } else if rng.chance(500) {
+        nodes.iter().for_each(|node| world.start_from_disk(*node));
+    }
+    let lease = world.times.lease;
+    let end = world.now + lease * SUFFERS;
+    suffer(world, end, |world| {
+        world.strike(rng);
+        world.run(up_to(rng, lease / 8));
+    });
+    heal(world);
+    let stranded = stranded(world);
+    if !stranded.is_empty() {
+        for number in stranded {
+            world.count("operator: empties a stranded node");
+            world.kill(number);
+            empty(world, number);
+        }
+        heal(world);
+    }
+    if !world.is_broken() {
+        Checkers::finish(world);
+    }
+}
+
+/// Nodes that have missed both the recovery and the admission of the present owner. They know nobody who could give them a copy.
+fn stranded(world: &World) -> Vec<u8> {
+    let Some(owner) = world.owner() else {
+        return Vec::new();
+    };
+    let is_stranded = |number: &u8| {
+        let host = &world.hosts[number];
+        let lacks_the_owner = |node: &Node| node.name_of(NodeNumber(owner)).is_none();
+        host.custody.has_given_disks_up() && host.node.as_ref().is_some_and(lacks_the_owner)
+    };
+    let nodes = world.all().into_iter().filter(|one| world.belongs(*one));
+    nodes.filter(is_stranded).collect()
+}
+
+/// The node is invited anew, and so begins without a copy at the present disk.
+fn empty(world: &mut World, number: u8) {
+    let disk = world.quorum_disk();
+    let wwid = Some(world.disks[disk].wwid.clone());
+    let host = world.host(number);
+    (host.files, host.set) = ([Copy::default()].into(), None);
+    host.seat = Seat { disk, wwid };
+}
+
+fn up_to(rng: &mut Rng, most: Duration) -> Duration {
+    Duration::from_micros(rng.below(u64::try_from(most.as_micros()).unwrap_or(1)))
+}
+
+/// A majority falls silent during a change, and perhaps a node dies with it. Returns the nodes that are on when no owner is left.
+fn lose(world: &mut World, rng: &mut Rng) -> Vec<u8> {
+    let is_on = |number: &u8| world.belongs(*number) && world.hosts[number].is_awake();
+    let mut nodes: Vec<u8> = world.all().into_iter().filter(is_on).collect();
+    world.ask(nodes[index(rng, nodes.len())]);
+    world.run(up_to(rng, Duration::from_millis(30)));
+    let mut disks = world.voters();
+    for _ in 0..rng.below(disks.len() as u64 / 2 + 1) {
+        disks.swap_remove(index(rng, disks.len()));
+    }
+    world.befalls("fault: lost majority", |world| {
+        for disk in disks {
+            world.disks[disk].silent = world.all().into_iter().collect();
+        }
+    });
+    if nodes.len() > 1 && rng.chance(300) {
+        world.kill(nodes.swap_remove(index(rng, nodes.len())));
+    }
+    let knows_an_owner = |world: &World, number: u8| {
+        let node = world.hosts[&number].node.as_ref();
+        let role = node.map(|node| node.role(world.shows(number)));
+        matches!(role, Some(Role::Owner { .. } | Role::Member { .. }))
+    };
+    let (bound, step) = (settles(&world.times, true), world.times.lease / 4);
+    let has_none =
+        |world: &World| (!nodes.iter().any(|one| knows_an_owner(world, *one))).then_some(());
+    if get_somewhere(world, bound, step, has_none).is_none() && !world.is_broken() {
+        let text = "a minority of the disks has an owner".to_owned();
+        world.checkers.blame(world.now, text);
+    }
+    nodes
+}
+
+/// The question reaches one node after the other. Do all agree?
+fn agree(world: &mut World, rng: &mut Rng, nodes: &[u8]) -> bool {
+    let mut unasked = nodes.to_vec();
+    let is_slow = rng.chance(500);
+    let pause = if is_slow {
+        AGREEMENT_MAX
+    } else {
+        Duration::from_millis(20)
+    };
+    let pause = pause / u32::try_from(nodes.len()).unwrap_or(1);
+    let mut all_agree = true;
+    while !unasked.is_empty() && !world.is_broken() {
+        if rng.chance(200) {
+            world.all_disks_answer();
+        }
+        world.run(up_to(rng, pause));
+        all_agree &= world.give_disks_up(unasked.swap_remove(index(rng, unasked.len())));
+    }
+    all_agree && !world.is_broken()
+}
+
+/// The node with the newest copy begins anew. Nodes that are off are emptied.
+fn recover(world: &mut World, rng: &mut Rng, nodes: &[u8]) {
+    let copy = |number: &u8| Some(world.hosts[number].node.as_ref()?.copy().position());
+    let Some((position, newest)) = nodes
+        .iter()
+        .filter_map(|one| Some((copy(one)?, *one)))
+        .max()
+    else {
+        return;
+    };
+    world.count("operator: recover");
+    world.tell(newest, || format!("recovers from {position}"));
+    world.host(newest).save();
+    world.end(newest);
+    if let Err(why) = world.recover(newest, NEW) {
+        return world.checkers.blame(world.now, why);
+    }
+    let is_off = |number: &u8| world.belongs(*number) && !nodes.contains(number);
+    let off: Vec<u8> = world.all().into_iter().filter(is_off).collect();
+    world.checkers.begin_anew(position, off.is_empty());
+    for number in off {
+        empty(world, number);
+    }
+    world.run(up_to(rng, world.times.lease));
+    world.start_again(newest);
+    world.with(newest, Node::start_alone);
+}
