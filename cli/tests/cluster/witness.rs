@@ -72,7 +72,7 @@ fn a_survivor_recovers_on_its_own_disk_when_the_deciding_node_is_lost() {
 fn a_destroyed_cluster_suggests_a_command_that_works_without_its_hosted_disk() {
     let world = two_nodes();
     let page = world.text("b", "cluster destroy --yes");
-    assert!(page.contains("the disk of a is released"), "{page}");
+    assert!(page.contains("the disk of node a is released"), "{page}");
     assert!(page.contains("qctl cluster create NAME   ("), "{page}");
     let address = format!("--address={}", world.address("a"));
     let create = ["cluster", "create", "beta", "--name=a", &address];
