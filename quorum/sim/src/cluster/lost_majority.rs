@@ -10,6 +10,7 @@
 
 use super::World;
 use super::checkers::Checkers;
+use super::first::node_name;
 use super::host::Seat;
 use super::plan::{heal, settles};
 use super::sets::index;
@@ -69,21 +70,30 @@ pub(super) fn play(world: &mut World, rng: &mut Rng) {
     }
 }
 
-/// Nodes that have missed both the recovery and the admission of the present owner. They know nobody who could give them a copy.
+/// Nodes with a copy from before the recovery that know nobody who could give them a later one: the present owner was admitted
+/// since, or all other nodes are like them.
 fn stranded(world: &World) -> Vec<u8> {
-    let Some(owner) = world.owner() else {
+    if world.disk_named(NEW).is_none() {
         return Vec::new();
+    }
+    let known = &world.truth.database.views().nodes;
+    let is_active = |number: &u8| {
+        known
+            .get(&node_name(*number))
+            .is_some_and(|node| !node.evicted)
     };
-    let is_stranded = |number: &u8| {
-        let host = &world.hosts[number];
-        let lacks_the_owner = |node: &Node| node.name_of(NodeNumber(owner)).is_none();
-        host.custody.has_given_disks_up() && host.node.as_ref().is_some_and(lacks_the_owner)
+    let nodes = world.all().into_iter().filter(is_active);
+    let (mut waiting, others): (Vec<u8>, Vec<u8>) =
+        nodes.partition(|number| world.hosts[number].custody.has_given_disks_up());
+    let lacks_the_owner = |number: &u8| {
+        let both = world.hosts[number].node.as_ref().zip(world.owner());
+        both.is_some_and(|(node, owner)| node.name_of(NodeNumber(owner)).is_none())
     };
-    let nodes = world.all().into_iter().filter(|one| world.belongs(*one));
-    nodes.filter(is_stranded).collect()
+    waiting.retain(|number| others.is_empty() || lacks_the_owner(number));
+    waiting
 }
 
-/// The node is invited anew, and so begins without a copy at the present disk.
+/// The operator sees to it that the node begins without a copy at the present disk, as after a new invitation.
 fn empty(world: &mut World, number: u8) {
     let disk = world.quorum_disk();
     let wwid = Some(world.disks[disk].wwid.clone());
