@@ -282,7 +282,6 @@ impl World {
         if let Some(ticket) = self.ask_for(on, admission(number)) {
             self.count("operator: invite");
             self.people.invited.insert(ticket, number);
-            self.people.unadmitted.insert(number);
         }
     }
 }

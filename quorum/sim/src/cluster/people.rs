@@ -9,7 +9,7 @@ use quorum_core::database::Value;
 use quorum_core::ids::RequestId;
 use quorum_core::node::{Answer, Request};
 use quorum_core::update::Copy;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Whoever has no answer asks again after this.
@@ -23,8 +23,6 @@ pub(super) struct People {
     tickets: u64,
     /// Invited machines, by the ticket of their admission.
     pub(super) invited: BTreeMap<u64, u8>,
-    /// Invited machines that have not heard of their admission.
-    pub(super) unadmitted: BTreeSet<u8>,
     /// The last final answer, and whose it was.
     pub(super) answer: Option<(u64, Answer)>,
     /// All requests, and all final answers, by their numbers.
@@ -102,7 +100,6 @@ impl World {
         let node = node_name(number);
         let given = self.truth.database.get(&format!("nodes/{node}/number"));
         if given == Some(&Value::Number(number.into())) {
-            self.people.unadmitted.remove(&number);
             if self.goes_places {
                 // It begins at the present disk, whatever its service has read elsewhere.
                 self.kill(number);

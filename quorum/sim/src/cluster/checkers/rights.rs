@@ -101,17 +101,14 @@ pub(super) fn may_contend(world: &World, number: u8) -> Option<String> {
             let log = world.disks[disk].log.read();
             log.is_none_or(|log| is_new(&log) || log.position() < world.truth.database.position())
         });
-    // It may also stand on one disk of a set alone, where this node has read it.
+    // The node cannot know better when its copy names it as known to all. That record may stand on one disk of a set alone. Or the
+    // machine was evicted and admitted again, has no copy yet, and has read a log of its earlier life on a disk that lags. Every
+    // other property still has to hold.
     let copy = host.node.as_ref()?.copy().database();
-    let admitted_at =
-        |database: &Database| database.views().nodes.get(&node_name(number))?.admitted;
-    let has_read_it = admitted_at(copy).is_none()
-        && admitted_at(&world.truth.database).is_some_and(|at| copy.knows(at));
-    // A machine that has not heard of its admission starts at the disk of its earlier life, and may find there that it is a
-    // node. It cannot know better. Every other property still has to hold.
-    let is_earlier_life = admitted_at(copy).is_none() && world.people.unadmitted.contains(&number);
+    let own = copy.views().nodes.get(&node_name(number));
+    let seems_known = own.is_some_and(|own| own.admitted.is_none());
     let at = copy.position();
-    (is_new && !has_read_it && !is_earlier_life)
+    (is_new && !seems_known)
         .then(|| format!("{number} contends, and not all know it yet; its copy is at {at}"))
 }
 
