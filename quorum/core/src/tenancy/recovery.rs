@@ -4,7 +4,7 @@
 //! take this one. It also says since when the disk counts: an owner of the disk from before gives way to that, whatever epoch it has
 //! begun meanwhile.
 
-use crate::database::{Database, Effect, Transaction, What};
+use crate::database::{Database, Effect, Transaction, Value, What};
 use crate::ids::{DiskSince, Epoch, NodeNumber, Position};
 use crate::views::{Cluster, DiskPlace};
 
@@ -37,11 +37,16 @@ pub fn history(
         effects.truncate(1);
     }
     effects.extend(since.effects());
-    let of_disk = |effect: &Effect| {
+    // A node that was just admitted leaves the disk alone until an owner has written that all know it. This one has to be that owner.
+    let own_number = Value::Number(node.0.into());
+    let is_own = |name: &&str| copy.get(&format!("nodes/{name}/number")) == Some(&own_number);
+    let own = copy.names_below("nodes").find(is_own);
+    let is_new = own.map(|name| format!("nodes/{name}/admitted"));
+    let is_kept = |effect: &Effect| {
         let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
-        disk.is_told_by(key)
+        !disk.is_told_by(key) && is_new.as_deref() != Some(key.as_str())
     };
-    effects.extend(values.into_iter().filter(|effect| !of_disk(effect)));
+    effects.extend(values.into_iter().filter(is_kept));
     let mut previous = Position::START;
     let parts = in_parts(effects).into_iter().map(|effects| {
         let position = Position {

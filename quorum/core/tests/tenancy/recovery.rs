@@ -1,6 +1,6 @@
 //! Which quorum disk counts after a cluster was begun anew.
 
-use quorum_core::database::{Database, Effect, Transaction, What};
+use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{ClusterId, DiskSince, Epoch, NodeNumber, Position};
 use quorum_core::tenancy::recovery::history;
 use quorum_core::views::{Cluster, DiskPlace};
@@ -57,4 +57,24 @@ fn the_last_recovery_counts_whatever_the_copy_and_the_clock_say() {
     }
     assert!(named_by(&log) > named_by(&with(60, moved)));
     assert_eq!(named_by(&log).position, begun[0].position);
+}
+
+#[test]
+fn a_node_that_was_just_admitted_may_own_the_log_that_it_recovers() {
+    let set = |key: &str, value| Effect::Set(key.parse().expect("a key"), value);
+    let values = vec![
+        set("nodes/a/number", Value::Number(1)),
+        set("nodes/a/admitted", Value::Text("19.4".into())),
+        set("nodes/b/number", Value::Number(2)),
+        set("nodes/b/admitted", Value::Text("19.5".into())),
+    ];
+    let copy = with(20, DiskSince::default()).with(&values);
+    let disk = DiskPlace::new("new".into(), "/dev/new".into(), None);
+    let mut log = Database::new();
+    for transaction in &history(&copy, values, NodeNumber(1), &disk, 1000) {
+        log.follow(transaction).expect("each follows the last one");
+    }
+    assert_eq!(log.get("nodes/a/number"), Some(&Value::Number(1)));
+    assert_eq!(log.get("nodes/a/admitted"), None);
+    assert!(log.get("nodes/b/admitted").is_some());
 }
