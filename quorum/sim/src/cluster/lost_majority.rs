@@ -70,19 +70,21 @@ pub(super) fn play(world: &mut World, rng: &mut Rng) {
     }
 }
 
+/// The command asks no node that was evicted, and nobody recovers on one.
+fn is_node(world: &World, number: u8) -> bool {
+    let nodes = &world.truth.database.views().nodes;
+    nodes
+        .get(&node_name(number))
+        .is_some_and(|node| !node.evicted)
+}
+
 /// Nodes with a copy from before the recovery that know nobody who could give them a later one: the present owner was admitted
 /// since, or all other nodes are like them.
 fn stranded(world: &World) -> Vec<u8> {
     if world.disk_named(NEW).is_none() {
         return Vec::new();
     }
-    let known = &world.truth.database.views().nodes;
-    let is_active = |number: &u8| {
-        known
-            .get(&node_name(*number))
-            .is_some_and(|node| !node.evicted)
-    };
-    let nodes = world.all().into_iter().filter(is_active);
+    let nodes = world.all().into_iter().filter(|one| is_node(world, *one));
     let (mut waiting, others): (Vec<u8>, Vec<u8>) =
         nodes.partition(|number| world.hosts[number].custody.has_given_disks_up());
     let lacks_the_owner = |number: &u8| {
@@ -108,7 +110,7 @@ fn up_to(rng: &mut Rng, most: Duration) -> Duration {
 
 /// A majority falls silent during a change, and perhaps a node dies with it. Returns the nodes that are on when no owner is left.
 fn lose(world: &mut World, rng: &mut Rng) -> Vec<u8> {
-    let is_on = |number: &u8| world.belongs(*number) && world.hosts[number].is_awake();
+    let is_on = |number: &u8| is_node(world, *number) && world.hosts[number].is_awake();
     let mut nodes: Vec<u8> = world.all().into_iter().filter(is_on).collect();
     world.ask(nodes[index(rng, nodes.len())]);
     world.run(up_to(rng, Duration::from_millis(30)));
@@ -177,7 +179,7 @@ fn recover(world: &mut World, rng: &mut Rng, nodes: &[u8]) {
     if let Err(why) = world.recover(newest, NEW) {
         return world.checkers.blame(world.now, why);
     }
-    let is_off = |number: &u8| world.belongs(*number) && !nodes.contains(number);
+    let is_off = |number: &u8| is_node(world, *number) && !nodes.contains(number);
     let off: Vec<u8> = world.all().into_iter().filter(is_off).collect();
     world.checkers.begin_anew(position, off.is_empty());
     for number in off {
