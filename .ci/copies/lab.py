@@ -84,6 +84,9 @@ class Play:
     def until_well(self):
         def well():
             status = self.status()
+            if not status.get("groups"):
+                # A loss of power may have taken the group out of this node's copy, until the owner has sent it again.
+                return None
             if status.get("healthy") and status["seen_by"] != status["groups"][0]["node"]:
                 # A node that has just booted shows the record from before, so the primary's node has the last word.
                 status = self.status(status["groups"][0]["node"])
