@@ -499,8 +499,11 @@ impl Disks {
     }
 
     fn next_found(&mut self, sight: &Sight<'_>, place: &DiskPlace, is_there: bool) {
-        let next = self.next.as_mut().filter(|next| next.place == *place);
-        let Some(next) = next else { return };
+        // A search from an earlier term may end beside this term's. A second arbiter would keep the disk from the first.
+        let next = self.next.as_mut();
+        let Some(next) = next.filter(|next| next.place == *place && !next.taken) else {
+            return;
+        };
         next.looks = false;
         next.look_at = sight.at + LOOK_AGAIN;
         if is_there {

@@ -165,6 +165,20 @@ fn an_owner_that_has_taken_the_other_disk_goes_there_with_the_mark() {
 }
 
 #[test]
+fn a_disk_that_two_terms_have_looked_for_is_taken_once() {
+    let mut host = Host::at_old(OWNER);
+    host.wants(Verb::WantDisk { disk: place("new") });
+    for _term in 0..2 {
+        assert_eq!(host.does(Input::Over), [Output::CloseLog]);
+        assert_eq!(host.does(Input::Tick), []);
+        assert_eq!(host.does(Input::Tick), [Output::FindNext(place("new"))]);
+    }
+    let found = Input::NextFound(place("new"), true);
+    assert_eq!(host.does(found.clone()), [Output::TakeNext(place("new"))]);
+    assert_eq!(host.does(found), []);
+}
+
+#[test]
 fn a_wish_that_was_taken_back_is_not_brought_back_by_the_owner() {
     let mut host = Host::at_old(OWNER);
     host.takes_new();
