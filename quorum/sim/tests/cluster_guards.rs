@@ -557,6 +557,10 @@ const DISKS: &[(disks::Guard, Witness)] = &[
         disks::Guard::NoteOutlastsTheAgreement,
         Script("a_short_term_on_the_old_disks_does_not_release_a_node_that_has_agreed"),
     ),
+    (
+        disks::Guard::NoteCountsFromTheAsker,
+        Script("an_earlier_recovery_does_not_release_a_node_that_had_missed_it"),
+    ),
 ];
 
 /// What comes out of the scripts that the environment names, without each of the guards, or without one: for who writes them.

@@ -150,6 +150,9 @@ pub enum Message {
         /// This node is to note durably that it owns nothing from now on. Else it is only asked whether it would.
         #[n(1)]
         binds: bool,
+        /// The time of the last recovery in the sender's copy. Earlier programs send none.
+        #[n(2)]
+        recovered_ms: Option<u64>,
     },
     /// Whether it does.
     #[n(41)]

@@ -157,7 +157,8 @@ fn agree(world: &mut World, rng: &mut Rng, nodes: &[u8]) -> bool {
             world.all_disks_answer();
         }
         world.run(up_to(rng, pause));
-        all_agree &= world.give_disks_up(unasked.swap_remove(index(rng, unasked.len())));
+        let next = unasked.swap_remove(index(rng, unasked.len()));
+        all_agree &= world.give_disks_up(next, next);
     }
     all_agree && !world.is_broken()
 }

@@ -13,7 +13,6 @@
 use super::World;
 use super::checkers::Checkers;
 use super::plan::{Report, mend, recovers};
-use super::sets::wish;
 use super::world::Fault;
 use crate::clock::Clock;
 use quorum_core::arbitration::Mode;
@@ -201,9 +200,9 @@ fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) ->
         Life::OnTheWay => Verb::WantDisk {
             disk: DiskPlace::new("wwid-2".into(), "/dev/wwid-2".into(), None),
         },
-        Life::WithSets => wish(&["wwid-1", "wwid-2", "wwid-3"], &[]),
+        Life::WithSets => world.wish(&["wwid-1", "wwid-2", "wwid-3"], &[]),
     };
-    let replace = wish(&["wwid-4", "wwid-2", "wwid-3"], &[]);
+    let replace = world.wish(&["wwid-4", "wwid-2", "wwid-3"], &[]);
     let replace = matches!(life, Life::WithSets).then_some(replace);
     for verb in [first, set].into_iter().chain(replace) {
         let on = [1, 2].into_iter().find(|one| world.hosts[one].is_awake());

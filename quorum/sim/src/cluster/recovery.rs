@@ -7,6 +7,7 @@ use super::host::Seat;
 use super::log::Port;
 use quorum_core::database::Effect;
 use quorum_core::ids::NodeNumber;
+use quorum_core::tenancy::custody::Custody;
 use quorum_core::tenancy::recovery::history;
 use quorum_core::update::{Copy, Record};
 use quorum_core::views::DiskPlace;
@@ -30,11 +31,13 @@ impl World {
         Ok(())
     }
 
-    /// This node is asked to give its disks up. Does it agree?
-    pub(super) fn give_disks_up(&mut self, number: u8) -> bool {
+    /// This node is asked by that one to give its disks up. Does it agree?
+    pub(super) fn give_disks_up(&mut self, number: u8, by: u8) -> bool {
+        let asker = self.hosts[&by].node.as_ref();
+        let asked_after = asker.map_or(0, Custody::last_recovery);
         let mut note = None;
         self.with_custody(number, |custody, node, now| {
-            note = custody.give_disks_up(node, now);
+            note = custody.give_disks_up(node, now, asked_after);
             custody.settle(node, now);
         });
         if note.is_some() {

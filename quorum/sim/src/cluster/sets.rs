@@ -29,20 +29,20 @@ pub(super) fn place(wwid: &str) -> DiskPlace {
     DiskPlace::new(wwid.to_owned(), format!("/dev/{wwid}"), None)
 }
 
-/// Somebody wants these disks.
-pub(super) fn wish(disks: &[&str], spares: &[&str]) -> Verb {
-    Verb::WantDisks {
-        disks: disks.iter().copied().map(place).collect(),
-        spares: spares.iter().copied().map(place).collect(),
-        present: place("wwid-1"),
-    }
-}
-
 pub(super) fn index(rng: &mut Rng, len: usize) -> usize {
     usize::try_from(rng.below(len as u64)).unwrap_or(0)
 }
 
 impl World {
+    /// Somebody wants these disks.
+    pub(super) fn wish(&self, disks: &[&str], spares: &[&str]) -> Verb {
+        Verb::WantDisks {
+            disks: disks.iter().copied().map(place).collect(),
+            spares: spares.iter().copied().map(place).collect(),
+            present: place(&self.disks[self.quorum_disk()].wwid),
+        }
+    }
+
     /// Disks that the world does not have yet get an empty log.
     pub(super) fn prepare_set<'a>(&mut self, disks: impl Iterator<Item = &'a DiskPlace>) {
         (self.has_set, self.goes_places) = (true, true);
@@ -168,7 +168,7 @@ impl World {
         let picked: Vec<&str> = picked.iter().map(String::as_str).collect();
         let (disks, spares) = picked.split_at(size);
         self.tell(on, || format!("somebody wants the disks {disks:?}"));
-        if self.ask_for(on, wish(disks, spares)).is_some() {
+        if self.ask_for(on, self.wish(disks, spares)).is_some() {
             self.count("operator: another set of disks");
         }
     }

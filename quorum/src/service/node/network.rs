@@ -88,7 +88,11 @@ impl Service {
                     units,
                     prospects,
                 }) => self.had(from, ticket, &units, &prospects),
-                Ok(Message::GiveUp { ticket, binds }) => self.give_up_for(from, ticket, binds),
+                Ok(Message::GiveUp {
+                    ticket,
+                    binds,
+                    recovered_ms,
+                }) => self.give_up_for(from, ticket, binds, recovered_ms.unwrap_or(0)),
                 Ok(Message::GivenUp { ticket, copy, why }) => {
                     self.disks.giving_up.came(from, ticket, copy, why);
                 }

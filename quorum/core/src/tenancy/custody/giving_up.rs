@@ -1,8 +1,8 @@
 //! A majority of the disks is lost, and this node has agreed to a recovery. The lost disks may come back, so it takes none of them.
 //!
-//! The driver keeps a note of that: the last recovery that the copy knew. A later recovery makes the note void, but does not remove
-//! it, because the copy reaches its file later and may fall back to an older one. A service that starts with a copy from before the
-//! recovery is bound again.
+//! The driver keeps a note of that: the last recovery that this node or the asking one knew. A later recovery makes the note void,
+//! but does not remove it, because the copy reaches its file later and may fall back to an older one. A service that starts with a
+//! copy from before the recovery is bound again.
 //!
 //! The note is removed only when the recovery is abandoned: by an operator, or because the old disks have an owner again.
 
@@ -38,12 +38,17 @@ impl Custody {
     /// From now on this node takes none of its disks, even if a majority comes back. The driver makes the returned note durable
     /// before it reports that, and passes it to each later [`Start`](super::Start).
     ///
-    /// Returns `None`, and changes nothing, while the cluster has an owner.
-    pub fn give_disks_up(&mut self, node: &mut Node, now: Now) -> Option<u64> {
+    /// `asked_after` is [`Self::last_recovery`] of the node that asks. Returns `None`, and changes nothing, while the cluster has an
+    /// owner.
+    pub fn give_disks_up(&mut self, node: &mut Node, now: Now, asked_after: u64) -> Option<u64> {
         if Self::knows_an_owner(node, now) {
             return None;
         }
-        let recovered_ms = node.views().cluster.disk_since.recovered_ms;
+        // A copy that has missed an earlier recovery must not take that one for this one when it catches up.
+        let mut recovered_ms = Self::last_recovery(node);
+        if self.orders.guards.stands(Guard::NoteCountsFromTheAsker) {
+            recovered_ms = recovered_ms.max(asked_after);
+        }
         let given_up = GivenUp {
             recovered_ms,
             since: Some(now.at),
@@ -52,6 +57,12 @@ impl Custody {
             self.order_disk(node, now, DiskOrder::Withdraw);
         }
         Some(recovered_ms)
+    }
+
+    /// The time of the last recovery in this node's copy; zero if there was none.
+    #[must_use]
+    pub const fn last_recovery(node: &Node) -> u64 {
+        node.views().cluster.disk_since.recovered_ms
     }
 
     /// Does this node wait for a recovery?
@@ -80,7 +91,7 @@ impl Custody {
             return;
         };
         let since = *given_up.since.get_or_insert(now.at);
-        if node.views().cluster.disk_since.recovered_ms > given_up.recovered_ms {
+        if Self::last_recovery(node) > given_up.recovered_ms {
             if !self.orders.guards.stands(Guard::NoteOutlastsTheRecovery) {
                 self.orders.push(Output::RemoveNote);
             }

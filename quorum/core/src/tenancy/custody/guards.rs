@@ -39,4 +39,6 @@ crate::guards::guards! {
     NoteOutlastsTheRecovery,
     /// It does not take an owner for the end of the recovery while other nodes may still agree.
     NoteOutlastsTheAgreement,
+    /// Nor does it take an earlier recovery, which its copy had missed, for this one.
+    NoteCountsFromTheAsker,
 }

@@ -20,7 +20,8 @@
 //! mend             every link works;   stall N D   the service of N stands still
 //! silent [N…] [at=DISK]   no disk, or not that one, answers these, or anybody;   answers   all do again
 //! set DISK… [spare=DISK]…   somebody wants these quorum disks;   wipe DISK   it loses its reservations, and has an empty log
-//! gathers N        waits until N has the disks, and has not begun its epoch;   abstains N   N gives them up, for a recovery
+//! gathers N        waits until N has the disks, and has not begun its epoch
+//! abstains N [M]   N gives its disks up, for a recovery that M or N itself asks for
 //! reset   power-loss   lose K           what becomes of the disk; it loses the last K writes, and its owner dies
 //! breaks G N WHY   hangs G N   mends G N      G fails there; leaves something behind when it stops there; does neither any more
 //! unable G N WHY   able G N      N lacks something that G needs, or does so no more
@@ -201,7 +202,8 @@ impl Script {
                 let spare = words.settings.iter().filter(|one| one.name == "spare");
                 let spares: Vec<&str> = spare.map(|one| one.value.as_str()).collect();
                 let disks: Vec<&str> = words.plain.iter().map(String::as_str).collect();
-                let asked = self.ask(on, super::sets::wish(&disks, &spares))?;
+                let wish = world.wish(&disks, &spares);
+                let asked = self.ask(on, wish)?;
                 let is_news = asked == "unchanged" || asked.starts_with("refused");
                 return Ok(if is_news { asked } else { String::new() });
             }
@@ -215,7 +217,8 @@ impl Script {
                 }
             }
             "abstains" => {
-                let does = world.give_disks_up(place(0)?);
+                let by = place(usize::from(words.plain.len() > 1))?;
+                let does = world.give_disks_up(place(0)?, by);
                 return Ok(if does { "" } else { "refused" }.into());
             }
             "wipe" => {

@@ -16,7 +16,7 @@ use quorum_core::tenancy::custody::{AGREEMENT_MAX, Custody};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The note, in the state folder. It holds the time of the last recovery that the copy knew, and the cluster's id.
+/// The note, in the state folder. It holds the time of the last recovery before this one, and the cluster's id.
 const NOTE: &str = "disks-given-up";
 
 /// The exit code of what may work in a moment.
@@ -75,8 +75,14 @@ impl Service {
         let all = others.iter().copied().chain([self.me]).collect();
         let giving_up = &mut self.disks.giving_up;
         let (ticket, binds) = (giving_up.answers.begin(ask, AGREEMENT_MAX, all), wish.binds);
-        self.send_or_keep(&others, &Message::GiveUp { ticket, binds });
-        self.give_up_for(self.me, ticket, binds);
+        let recovered_ms = Custody::last_recovery(&self.node);
+        let question = Message::GiveUp {
+            ticket,
+            binds,
+            recovered_ms: Some(recovered_ms),
+        };
+        self.send_or_keep(&others, &question);
+        self.give_up_for(self.me, ticket, binds, recovered_ms);
     }
 
     /// All other nodes but those that are said to be off, and are.
@@ -125,9 +131,10 @@ impl Service {
         from: NodeNumber,
         ticket: u64,
         binds: bool,
+        recovered_ms: u64,
     ) {
         let copy = self.node.copy().position();
-        let why = self.agree_to_give_up(binds).err();
+        let why = self.agree_to_give_up(binds, recovered_ms).err();
         if from == self.me {
             self.disks.giving_up.came(from, ticket, copy, why);
         } else {
@@ -136,13 +143,14 @@ impl Service {
     }
 
     /// The note is durable before the answer leaves. This thread waits for that, since no owner gives leases anyway.
-    fn agree_to_give_up(&mut self, binds: bool) -> Result<(), String> {
+    fn agree_to_give_up(&mut self, binds: bool, recovered_ms: u64) -> Result<(), String> {
         let has_owner = || "it knows an owner, so a majority of the quorum disks works".to_owned();
         if !binds {
             let knows_one = Custody::knows_an_owner(&self.node, clock());
             return if knows_one { Err(has_owner()) } else { Ok(()) };
         }
-        let recovered = self.disks.custody.give_disks_up(&mut self.node, clock());
+        let custody = &mut self.disks.custody;
+        let recovered = custody.give_disks_up(&mut self.node, clock(), recovered_ms);
         let text = format!("{} {}", recovered.ok_or_else(has_owner)?, self.seat.cluster);
         let note = self.state.join(NOTE);
         let written = files::replace(&note, 0o644, text.as_bytes());
