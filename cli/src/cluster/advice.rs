@@ -55,6 +55,9 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
     if status.owner.is_none() && own.is_some_and(|own| own.leaving) {
         return vec!["qctl cluster start   (rejoins the cluster)".to_owned()];
     }
+    if status.is_behind() {
+        return vec!["the same command in a moment, or on another node".to_owned()];
+    }
     let disk = crate::words::quoted(&status.disk.name);
     let is_alone = |problem: &String| problem.contains(WITHOUT_DISK);
     if status.problems.iter().any(is_alone) {

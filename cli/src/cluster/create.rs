@@ -267,6 +267,7 @@ pub(super) fn wait_for_owner(context: &mut Context, host: &Host) -> Result<(), F
         // A service that begins a new life does not answer for a moment.
         let status = host.status();
         if matches!(&status, Ok(status) if status.owner.is_some()) {
+            host.let_catch_up();
             context.output.progress("");
             return Ok(());
         }

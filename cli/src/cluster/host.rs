@@ -12,7 +12,7 @@ use quorum::service::node::{Changed, Places, Seat, Status};
 use quorum::service::requests::{GetConfig, GetStatus, Request, Terms};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long one waits for an answer that needs nobody else.
 pub(super) const LOOK_MAX: Duration = Duration::from_secs(10);
@@ -81,6 +81,14 @@ impl Host {
     /// What its service says of the cluster.
     pub(super) fn status(&self) -> Result<Status, Failure> {
         self.ask(&GetStatus {}, LOOK_MAX)
+    }
+
+    /// Gives a node that has just found an owner the time to catch up, so that the next command shows the present state.
+    pub(super) fn let_catch_up(&self) {
+        let until = Instant::now() + LOOK_MAX;
+        while self.status().is_ok_and(|status| status.is_behind()) && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Why its service did not do it. Where none runs, because there is no cluster, that is said.

@@ -345,6 +345,7 @@ pub(super) fn wait_for_membership(context: &mut Context, host: &Host) -> Result<
             && matches!(status.role.as_str(), "member" | "owner")
             && !status.nodes.is_empty()
         {
+            host.let_catch_up();
             context.output.progress("");
             return Ok(());
         }

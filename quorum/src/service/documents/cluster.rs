@@ -35,6 +35,18 @@ pub struct Status {
     pub hold: Option<Hold>,
 }
 
+impl Status {
+    /// The problem of a node that knows an owner, and has not had a current copy of the database since its start.
+    pub(crate) const BEHIND: &str =
+        "this machine has not caught up with the cluster yet, and may show an earlier state";
+
+    /// Whether the node is still catching up, so that groups and nodes may be missing here.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.problems.iter().any(|problem| problem == Self::BEHIND)
+    }
+}
+
 /// All groups are held.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Hold {

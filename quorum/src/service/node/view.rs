@@ -60,6 +60,8 @@ pub(super) fn status(
             ""
         };
         problems.push(format!("nobody owns the quorum disk{goes_on}"));
+    } else if node.lease().acts_until == Instant::ZERO {
+        problems.push(Status::BEHIND.to_owned());
     }
     let set = node.views().cluster.disks.as_ref();
     problems.extend(set.into_iter().flat_map(super::disks::problems));

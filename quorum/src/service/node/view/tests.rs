@@ -4,6 +4,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{ClusterId, Epoch, Life, NodeNumber, Position};
+use quorum_core::membership::DiskNews;
 use quorum_core::node::{Message, Node, NodeState, Now, Origin};
 use quorum_core::placement::{Clock, WhatIf};
 use quorum_core::resource::{GroupStage, Report, State};
@@ -117,6 +118,20 @@ fn a_forecast_for_a_large_cluster_reads_what_would_change() {
     let plan = plan(&picture, &times(), now(), "a fails".into(), &what);
     assert!(plan.groups.len() >= GROUPS - 1, "they have nowhere to go");
     assert!(objects_read() - before < 10);
+}
+
+#[test]
+fn an_owner_that_has_not_read_its_log_says_that_its_copy_may_be_old() {
+    let mut node = node();
+    let is_behind = |node: &Node| status(node, &seat(), now(), None, Vec::new()).is_behind();
+    assert!(!is_behind(&node), "it reports that nobody owns the disk");
+    let held = DiskNews::Held {
+        earlier_until: Instant::ZERO,
+        after_mark: false,
+        proof: Instant::ZERO,
+    };
+    node.disk(now(), held);
+    assert!(is_behind(&node));
 }
 
 #[test]
