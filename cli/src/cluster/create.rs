@@ -248,6 +248,7 @@ pub(super) fn not_a_node(why: &FoundingError) -> Failure {
             Exit::CannotOpen,
             "take a copy from another node, with --from",
         ),
+        FoundingError::NotInCopy => (Exit::Unsafe, "the same command on a node of that copy"),
         FoundingError::CopyTooLarge => (
             Exit::Unsafe,
             "look for a smaller copy, and name it with --from",

@@ -58,8 +58,9 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// Has every node that is on give the disks of the set up, and waits until this machine's service has ended. False after a dry run.
-    fn agree(&self, context: &mut Context) -> Result<bool, Failure> {
+    /// Has every node that is on give the disks of the set up, and waits until this machine's service has ended.
+    /// Returns the nodes that have agreed; none after a dry run.
+    fn agree(&self, context: &mut Context) -> Result<Option<Vec<String>>, Failure> {
         start::service(&self.host)?;
         let mut wish = GiveUpDisks {
             without: self.without.clone(),
@@ -92,7 +93,7 @@ impl Args {
             }
             if self.consent.dry_run {
                 context.output.message(&message);
-                return Ok(false);
+                return Ok(None);
             }
             return Err(Failure::new(
                 Exit::Unsafe,
@@ -101,7 +102,7 @@ impl Args {
             ));
         }
         wish.binds = true;
-        when_ready(context, || self.host.ask(&wish, LISTENS_MAX))?;
+        let agreed = when_ready(context, || self.host.ask(&wish, LISTENS_MAX))?.copies;
         wish.ends = true;
         // A service that does not end is reported by the next step.
         let _may_end_first = self.host.ask(&wish, LOOK_MAX);
@@ -109,7 +110,22 @@ impl Args {
         while start::answers(&self.host) && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(20));
         }
-        Ok(true)
+        Ok(Some(agreed.into_keys().collect()))
+    }
+
+    /// This node asks the nodes of its own copy. The copy of `--from` may have more.
+    fn check_all_agree(&self, recovery: &Recovery, agreed: &[String]) -> Result<(), Failure> {
+        let is_settled = |node: &str| agreed.iter().chain(&self.without).any(|one| one == node);
+        let Some(node) = recovery.nodes().find(|node| !is_settled(node)) else {
+            return Ok(());
+        };
+        Err(Failure::new(
+            Exit::Unsafe,
+            format!(
+                "{node} is a node in that copy and was not asked, so it might go on with the old disks. No log was written"
+            ),
+            "the same command on the node that the copy is from, or with that copy in place of this node's own",
+        ))
     }
 
     /// Makes the log, and starts this machine's service on it.
@@ -125,10 +141,16 @@ impl Args {
             Ok(status) => status.disks.is_some(),
             Err(_) => read()?.has_set(),
         };
-        if has_set && !self.agree(context)? {
-            return Ok(Exit::Done);
-        }
-        let recovery = read()?;
+        let recovery = if has_set {
+            let Some(agreed) = self.agree(context)? else {
+                return Ok(Exit::Done);
+            };
+            let recovery = read()?;
+            self.check_all_agree(&recovery, &agreed)?;
+            recovery
+        } else {
+            read()?
+        };
         let last = recovery.position();
         let mut consent = self.consent.clone();
         consent.vouches = Some(format!(

@@ -217,3 +217,32 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
     set(&world, "b", "open again");
     assert_eq!(shop(&world, "a"), "open again");
 }
+
+#[test]
+fn a_recovery_from_another_copy_does_not_pass_over_a_node_that_only_that_copy_knows() {
+    let world = World::cluster(&["a", "b"]);
+    let majority = add(&world);
+    let copy_of = |host: &str| world.file(host).join("state/database");
+    let has = |host: &str, text: &str| {
+        let copy = std::fs::read(copy_of(host)).ok()?;
+        String::from_utf8_lossy(&copy).contains(text).then_some(())
+    };
+    set(&world, "a", "with three disks");
+    until("the file of a to have the set", || {
+        has("a", "with three disks")
+    });
+    world.kill_host("a");
+    until_owner(&world, "b");
+    world.join("c", "c", &world.invite("b", &[])).done();
+    set(&world, "b", "with three nodes");
+    until("the file of b to have c", || has("b", "with three nodes"));
+    world.kill_host("b");
+    world.kill_host("c");
+    drop(majority);
+
+    let new = world.another_disk("new");
+    let from = format!("--from={}", copy_of("b").display());
+    let recover = ["cluster", "recover", "--disk", &new.disk, &from];
+    let refused = world.run("a", &[&recover[..], &["--without=b", "--yes"]].concat());
+    refused.refused(107, "c is a node in that copy and was not asked");
+}

@@ -22,6 +22,28 @@ fn another_disk_gets_a_new_log_only_by_a_person_s_word() {
 }
 
 #[test]
+fn a_node_that_was_evicted_recovers_nothing() {
+    let world = World::cluster(&["a", "b"]);
+    world.kill_host("b");
+    world.run("a", &["node", "evict", "b", "--yes"]).done();
+    let (new, copy) = (world.another_disk("new"), world.file("a/state/database"));
+    let from = format!("--from={}", copy.display());
+    let recover = [
+        "cluster",
+        "recover",
+        "--disk",
+        &new.disk,
+        &from,
+        "--dry-run",
+    ];
+    until("the file of a to have the eviction", || {
+        (world.run("b", &recover).code == 107).then_some(())
+    });
+    let refused = world.run("b", &[&recover[..5], &["--yes"]].concat());
+    refused.refused(107, "it was evicted");
+}
+
+#[test]
 fn a_cluster_whose_log_is_gone_goes_on_from_one_copy() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);

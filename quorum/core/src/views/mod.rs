@@ -91,6 +91,13 @@ impl Views {
         database.views().clone()
     }
 
+    /// Is there a node with this number that was not evicted?
+    #[must_use]
+    pub fn has_node(&self, number: NodeNumber) -> bool {
+        let mut nodes = self.nodes.values();
+        nodes.any(|node| node.number == number && !node.evicted)
+    }
+
     /// Reads all of it.
     pub(crate) fn read(database: &Database) -> Self {
         let named = |above, object: fn(String) -> Object| {

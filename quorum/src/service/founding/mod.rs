@@ -129,6 +129,11 @@ pub enum FoundingError {
     /// The copy of the database to recover from is missing, damaged or another cluster's.
     #[error("{0}")]
     UnusableCopy(String),
+    /// A log from this copy would never get an owner, because the recovering node is no node in it.
+    #[error(
+        "this machine is no node in this copy of the database: it was evicted, or joined later"
+    )]
+    NotInCopy,
     /// The copy does not fit into the first transactions of a log.
     #[error("this copy of the database is too large for the beginning of a log")]
     CopyTooLarge,

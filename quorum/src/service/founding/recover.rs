@@ -40,7 +40,7 @@ impl Recovery {
     /// Reads the copy to recover from: the file `database` of any node, or else this node's own.
     ///
     /// # Errors
-    /// When this machine is not a node, its service runs, or the copy is unusable or too large.
+    /// When this machine is not a node or none in the copy, its service runs, or the copy is unusable or too large.
     pub fn new(places: &Places, from: Option<&Path>) -> Result<Self, FoundingError> {
         let service = AdminClient::new(&places.socket());
         if service.ask(&GetStatus {}, ANSWER_MAX).is_ok() {
@@ -52,6 +52,9 @@ impl Recovery {
             unreachable!("a seat is checked when it is read")
         };
         let (copy, position) = read_copy(places, from, id).map_err(FoundingError::UnusableCopy)?;
+        if !copy.views().has_node(seat.number()) {
+            return Err(FoundingError::NotInCopy);
+        }
         let all = copy.below("");
         let all = all.map(|(key, value)| Effect::Set(key.clone(), value.clone()));
         let mut values: Vec<Effect> = all.collect();
@@ -96,6 +99,14 @@ impl Recovery {
     #[must_use]
     pub fn has_set(&self) -> bool {
         self.copy.views().cluster.disks.is_some()
+    }
+
+    /// The nodes in the copy. Each must have agreed or be off, if the cluster [has a set](Self::has_set).
+    pub fn nodes(&self) -> impl Iterator<Item = &str> {
+        let nodes = self.copy.views().nodes.values();
+        nodes
+            .filter(|node| !node.evicted)
+            .map(|node| node.name.as_str())
     }
 
     /// The name of the cluster's current quorum disk.

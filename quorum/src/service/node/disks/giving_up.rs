@@ -101,6 +101,12 @@ impl Service {
             return Err(Problem::new(NOT_YET, what, "the same command again"));
         }
         let nodes = &self.node.views().nodes;
+        if !self.node.views().has_node(self.me) {
+            let what =
+                "this machine was evicted, or has no copy of the database. Nothing was given up";
+            let next = "the same command on another node. If none is left: stop the service, and put a copy of the file `database` into its state folder";
+            return refuse(what.into(), next.into());
+        }
         if let Some(name) = without.iter().find(|name| !nodes.contains_key(*name)) {
             return refuse(format!("there is no node {name}"), "qctl node list".into());
         }
