@@ -5,7 +5,9 @@
 //!                                                 └─ one knows an owner: the recovery is abandoned ──────────┘
 //! ```
 //!
-//! The lost disks may come back at any moment. What does not happen: a node that was off sees them before it is emptied, or
+//! Hosted disks may also be lost with their machines, and the cluster begins anew on the recovering node's own disk.
+//!
+//! The lost disks may come back at any moment, and join the new set with their old logs. What does not happen: a node that was off sees them before it is emptied, or
 //! the copy that begins anew is lost before the new log has it. The command fails then, and the operator repeats it.
 
 use super::World;
@@ -27,20 +29,22 @@ use std::time::Duration;
 /// So many leases long things go wrong afterwards.
 const SUFFERS: u32 = 15;
 
-/// The disk that the cluster begins anew on.
+/// The shared disk that the cluster begins anew on.
 const NEW: &str = "wwid-new";
 
 impl World {
     /// Is this host seated at the new disk, whose log is still empty?
     pub(super) fn awaits_the_recovered_log(&self, number: u8) -> bool {
-        let disk = &self.disks[self.hosts[&number].seat.disk];
+        let disk = self.hosts[&number].seat.disk;
         let has_begun = |log: Database| log.position() > Position::START;
-        disk.wwid == NEW && !disk.log.read().is_some_and(has_begun)
+        self.recovered_on == Some(disk) && !self.disks[disk].log.read().is_some_and(has_begun)
     }
 }
 
 pub(super) fn play(world: &mut World, rng: &mut Rng) {
-    if world.voters().len() < 3 {
+    // A single shared disk is recovered without a question to the nodes.
+    let fewest = if world.hosted.is_some() { 1 } else { 3 };
+    if !world.is_past_one_disk() || world.voters().len() < fewest {
         return;
     }
     let nodes = lose(world, rng);
@@ -53,6 +57,8 @@ pub(super) fn play(world: &mut World, rng: &mut Rng) {
     let end = world.now + lease * SUFFERS;
     suffer(world, end, |world| {
         world.strike(rng);
+        world.vary_witnesses(rng);
+        world.vary_set(rng);
         world.run(up_to(rng, lease / 8));
     });
     heal(world);
@@ -81,7 +87,7 @@ fn is_node(world: &World, number: u8) -> bool {
 /// Nodes with a copy from before the recovery that know nobody who could give them a later one: the present owner was admitted
 /// since, or all other nodes are like them.
 fn stranded(world: &World) -> Vec<u8> {
-    if world.disk_named(NEW).is_none() {
+    if world.recovered_on.is_none() {
         return Vec::new();
     }
     let nodes = world.all().into_iter().filter(|one| is_node(world, *one));
@@ -119,10 +125,19 @@ fn lose(world: &mut World, rng: &mut Rng) -> Vec<u8> {
         disks.swap_remove(index(rng, disks.len()));
     }
     world.befalls("fault: lost majority", |world| {
-        for disk in disks {
-            world.disks[disk].silent = world.all().into_iter().collect();
+        for disk in &disks {
+            world.disks[*disk].silent = world.all().into_iter().collect();
         }
     });
+    for number in nodes.clone() {
+        let has_lost_disk = world
+            .disk_of(number)
+            .is_some_and(|own| disks.contains(&own));
+        if has_lost_disk && nodes.len() > 1 && rng.chance(700) {
+            world.kill(number);
+            nodes.retain(|other| *other != number);
+        }
+    }
     if nodes.len() > 1 && rng.chance(300) {
         world.kill(nodes.swap_remove(index(rng, nodes.len())));
     }
@@ -152,32 +167,37 @@ fn agree(world: &mut World, rng: &mut Rng, nodes: &[u8]) -> bool {
     };
     let pause = pause / u32::try_from(nodes.len()).unwrap_or(1);
     let mut all_agree = true;
+    let asker = newest(world, nodes).map_or(nodes[0], |(_, number)| number);
     while !unasked.is_empty() && !world.is_broken() {
         if rng.chance(200) {
             world.all_disks_answer();
         }
         world.run(up_to(rng, pause));
         let next = unasked.swap_remove(index(rng, unasked.len()));
-        all_agree &= world.give_disks_up(next, next);
+        all_agree &= world.give_disks_up(next, asker);
     }
     all_agree && !world.is_broken()
 }
 
+/// The newest copy among these nodes, and whose it is.
+fn newest(world: &World, nodes: &[u8]) -> Option<(Position, u8)> {
+    let copy = |number: &u8| Some(world.hosts[number].node.as_ref()?.copy().position());
+    let copies = nodes.iter().filter_map(|one| Some((copy(one)?, *one)));
+    copies.max()
+}
+
 /// The node with the newest copy begins anew. Nodes that are off are emptied.
 fn recover(world: &mut World, rng: &mut Rng, nodes: &[u8]) {
-    let copy = |number: &u8| Some(world.hosts[number].node.as_ref()?.copy().position());
-    let Some((position, newest)) = nodes
-        .iter()
-        .filter_map(|one| Some((copy(one)?, *one)))
-        .max()
-    else {
+    let Some((position, newest)) = newest(world, nodes) else {
         return;
     };
     world.count("operator: recover");
     world.tell(newest, || format!("recovers from {position}"));
     world.host(newest).save();
     world.end(newest);
-    if let Err(why) = world.recover(newest, NEW) {
+    let own = world.disk_of(newest);
+    let wwid = own.map_or(NEW, |disk| &world.disks[disk].wwid).to_owned();
+    if let Err(why) = world.recover(newest, &wwid) {
         return world.checkers.blame(world.now, why);
     }
     let is_off = |number: &u8| is_node(world, *number) && !nodes.contains(number);
@@ -185,6 +205,9 @@ fn recover(world: &mut World, rng: &mut Rng, nodes: &[u8]) {
     world.checkers.begin_anew(position, off.is_empty());
     for number in off {
         empty(world, number);
+        if let Some(disk) = world.disk_of(number) {
+            world.wipe(disk);
+        }
     }
     world.run(up_to(rng, world.times.lease));
     world.start_again(newest);

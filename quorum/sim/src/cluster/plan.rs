@@ -151,8 +151,9 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     }
     if hosts_disks(seed) && !world.is_broken() {
         lose_a_machine(&mut world, &mut way);
+        heal(&mut world);
     }
-    if has_sets && !world.is_broken() {
+    if (has_sets || hosts_disks(seed)) && !world.is_broken() && Checkers::is_well(&world) {
         lost_majority::play(&mut world, &mut way);
     }
     Report::of(world)

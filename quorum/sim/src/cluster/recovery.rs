@@ -56,7 +56,7 @@ impl World {
         });
     }
 
-    /// The copy of this host counts from now on, on a disk of that name. Its service does not run.
+    /// The copy of this host counts from now on, on a disk of that name, which is emptied. Its service does not run.
     pub(super) fn recover(&mut self, number: u8, wwid: &str) -> Result<(), String> {
         if self.hosts[&number].node.is_some() {
             return Err("its service runs".into());
@@ -79,9 +79,13 @@ impl World {
         for disk in &mut self.disks {
             disk.is_former = true;
         }
-        let disk = self.disks.len();
-        self.disks
-            .push(QuorumDisk::new(wwid.to_owned(), Port::empty(), hosts));
+        let new = QuorumDisk::new(wwid.to_owned(), Port::empty(), hosts);
+        let disk = self.disk_named(wwid).unwrap_or(self.disks.len());
+        match self.disks.get_mut(disk) {
+            Some(old) => *old = new,
+            None => self.disks.push(new),
+        }
+        self.recovered_on = Some(disk);
         self.truth.begins_anew(copy.database().clone());
         let host = self.host(number);
         host.files = [copy].into();

@@ -73,6 +73,8 @@ pub struct World {
     pub(super) goes_places: bool,
     /// Somebody has wanted a set of them.
     pub(super) has_set: bool,
+    /// The disk on which people have last begun the cluster anew.
+    pub(super) recovered_on: Option<usize>,
     /// None where the disks are shared ones.
     pub(super) hosted: Option<super::hosted::Hosted>,
     pub(super) truth: Truth,
@@ -150,6 +152,7 @@ impl World {
             kept_disk: Vec::new(),
             goes_places: false,
             has_set: false,
+            recovered_on: None,
             hosted: None,
             truth: Truth::new(log),
             silent: BTreeSet::new(),
