@@ -5,6 +5,7 @@ use super::contender::nexus;
 use super::log::Port;
 use super::transitions::Standing;
 use crate::arbitration::disk::Disk;
+use quorum_core::Instant;
 use quorum_core::database::Database;
 use quorum_core::ids::Position;
 use quorum_core::views::DiskPlace;
@@ -21,6 +22,8 @@ pub(super) struct QuorumDisk {
     pub(super) silent: BTreeSet<u8>,
     /// The last record that a new holder has found in the epoch that was then claimed here. A later claim does not undo that.
     pub(super) had_unclaimed: Position,
+    /// Until then a request for a set of this disk alone may be under way.
+    pub(super) wanted_alone_until: Instant,
 }
 
 impl QuorumDisk {
@@ -36,6 +39,7 @@ impl QuorumDisk {
             is_former: false,
             silent: BTreeSet::new(),
             had_unclaimed: Position::START,
+            wanted_alone_until: Instant::ZERO,
         }
     }
 }

@@ -51,6 +51,11 @@ impl World {
         }
         if let Verb::WantDisks { disks, spares, .. } = &verb {
             self.prepare_set(disks.iter().chain(spares));
+            if let [only] = &disks[..]
+                && let Some(disk) = self.disk_named(&only.wwid)
+            {
+                self.disks[disk].wanted_alone_until = self.now + PATIENCE + self.times.lease;
+            }
         }
         let node = self.hosts[&number].node.as_ref()?;
         let known = node.copy().position();

@@ -8,8 +8,8 @@
 //! | wiped disk | its file was lost or restored, and its server has noticed: no reservation, an empty log |
 //! | another set | one, three or five disks, new ones and ones that were removed before; with a spare or without |
 //!
-//! What does not happen: a disk of a set that forgets records and does not say so, or a second wiped disk before the first one has
-//! its log again.
+//! What does not happen: a disk of a set that forgets records and does not say so, a second wiped disk before the first one has
+//! its log again, or a wiped disk that is about to be the only one.
 
 use super::World;
 use super::disks::QuorumDisk;
@@ -112,7 +112,9 @@ impl World {
 
     /// May one more disk be wiped without that a majority is lost for good?
     fn survives_a_wipe(&self, wiped: usize) -> bool {
-        if self.is_still_the_first(wiped) {
+        // The first record of that change may be on its way, and from then on this disk is needed.
+        let is_soon_alone = self.now < self.disks[wiped].wanted_alone_until;
+        if self.is_still_the_first(wiped) || is_soon_alone {
             return false;
         }
         let has_log = |disk: usize| {
