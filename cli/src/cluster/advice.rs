@@ -55,9 +55,6 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
     if status.owner.is_none() && own.is_some_and(|own| own.leaving) {
         return vec!["qctl cluster start   (rejoins the cluster)".to_owned()];
     }
-    if status.is_behind() {
-        return vec!["the same command in a moment, or on another node".to_owned()];
-    }
     let disk = crate::words::quoted(&status.disk.name);
     let is_alone = |problem: &String| problem.contains(WITHOUT_DISK);
     if status.problems.iter().any(is_alone) {
@@ -75,6 +72,9 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
         steps.push(format!(
             "qctl disk show {disk}   (does it answer, and who holds it?)"
         ));
+    }
+    if status.is_behind() {
+        steps.push("the same command in a moment, or on another node".to_owned());
     }
     steps.extend(super::disk_set::next_steps(status));
     let is_stopped = |group: &&Group| group.wanted && group.state == "stopped";
