@@ -422,9 +422,11 @@ fn whatever_takes_it_off_the_interface_it_is_back_at_once() {
             let is_here = || addresses().contains(&format!(" {address}/"));
             for _ in 0..3 {
                 let family = if address.contains(':') { "-6" } else { "-4" };
-                host(&format!(
-                    "ip {family} address flush dev client0 to {address}"
+                // `ip` repeats a flush until nothing is left, and gives up if the address is back each time.
+                let said = host(&format!(
+                    "ip {family} address flush dev client0 to {address} 2>&1 || true"
                 ));
+                assert!(said.is_empty() || said.contains("incomplete"), "{said}");
                 until("it is back", is_here);
             }
             resource.check(false).unwrap();
