@@ -7,8 +7,9 @@
 //!
 //! Hosted disks may also be lost with their machines, and the cluster begins anew on the recovering node's own disk.
 //!
-//! The lost disks may come back at any moment, and join the new set with their old logs. What does not happen: a node that was off sees them before it is emptied, or
-//! the copy that begins anew is lost before the new log has it. The command fails then, and the operator repeats it.
+//! The lost disks may come back at any moment, and join the new set with their old logs. What does not happen: a node
+//! that was off sees them before it is emptied, or the copy that begins anew is lost before the new log has it. The command fails
+//! then, and the operator repeats it.
 
 use super::World;
 use super::checkers::Checkers;
