@@ -1,0 +1,5 @@
+// The console's files are modules that run in a browser.
+import js from '@eslint/js';
+import globals from 'globals';
+
+export default [js.configs.recommended, { languageOptions: { globals: globals.browser } }];
