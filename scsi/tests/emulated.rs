@@ -298,7 +298,10 @@ fn a_kill_at_any_point_leaves_a_state_that_was() {
     let mut seen = 0;
     for round in 0..40_u64 {
         let mut child = std::process::Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "child_that_never_ends_but_by_being_killed"])
+            .args([
+                "--exact",
+                "emulated::child_that_never_ends_but_by_being_killed",
+            ])
             .env(CHILD, &path)
             .stdout(std::process::Stdio::null())
             .spawn()

@@ -1,7 +1,7 @@
 //! What the arbiters of a host tell others: where their events go, metrics, which disks they hold, and to whom one goes.
 
-use super::lateness::in_time;
 use super::world::{Running, World, until};
+use crate::lateness::in_time;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::io::{Read, Write};
@@ -20,7 +20,7 @@ impl World {
 
 fn document(output: &Output) -> Value {
     let document = serde_json::from_slice(&output.stdout).unwrap();
-    super::schema::hold_to_schema(&document);
+    crate::schema::hold_to_schema(&document);
     document
 }
 

@@ -1,8 +1,8 @@
 //! `qctl arbitrate --mount`: a file system that is the owner's alone. Needs root, a loop device and mke2fs; where they
 //! cannot be had it says so and passes.
 
-use super::lateness::in_time;
 use super::world::{Running, World, until};
+use crate::lateness::in_time;
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use std::fs::File;

@@ -1,7 +1,7 @@
 //! The resource agent, as a cluster manager calls it: its contract, with a disk that is emulated.
 
-use super::lateness::in_time;
 use super::world::{World, until};
+use crate::lateness::in_time;
 use std::process::{Command, Output};
 
 impl World {

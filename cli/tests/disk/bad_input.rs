@@ -1,7 +1,7 @@
 //! Bad input: each a clear error with the next step and the right exit code, and no change made.
 
+use super::world::{World, argument};
 use crate::shown::Shown as _;
-use crate::world::{World, argument};
 use insta::assert_snapshot;
 
 #[test]

@@ -1,7 +1,7 @@
 //! `check`: fit, unfit, not proven.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 use scsi::device::Data;
 use scsi::disk::Options;

@@ -1,7 +1,7 @@
 //! Disks that hang, lie, or answer half: what is said, and that unknown is called unknown.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -1,7 +1,7 @@
 //! The fence agent, as Pacemaker calls it: parameters by standard input, answers by the exit code.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 

@@ -1,7 +1,7 @@
 //! Help, completions, the manual, and what is said to a wrong command line.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 
 #[test]

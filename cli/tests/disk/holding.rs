@@ -1,7 +1,7 @@
 //! `reserve` and `release`, persistent and SPC-2, and holding for a command.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

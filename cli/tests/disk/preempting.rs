@@ -1,7 +1,7 @@
 //! What takes something from others: the plan, the consent, and what came of it.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 
 fn held_by_a() -> World {

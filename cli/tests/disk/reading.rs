@@ -1,7 +1,7 @@
 //! Verbs that read.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 
 fn two_registrants() -> World {

@@ -1,7 +1,7 @@
 //! `register`, `unregister`, `move`.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 use serde_json::Value;
 

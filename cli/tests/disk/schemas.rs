@@ -1,8 +1,8 @@
 //! Every document is held to the schema that it names, and every schema has a document in a test.
 
+use super::world::World;
 use crate::schema::file;
 use crate::shown::Shown as _;
-use crate::world::World;
 use serde_json::Value;
 
 #[test]

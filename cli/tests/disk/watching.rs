@@ -1,7 +1,7 @@
 //! `watch`: what happens, as it happens.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Stdio};

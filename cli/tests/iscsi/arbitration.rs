@@ -1,7 +1,7 @@
 //! `qctl arbitrate` over iSCSI: take, defend, challenge, lose, wait, in both modes, on both targets.
 
+use super::world::{Disk, Kind, Running};
 use crate::lateness::in_time;
-use crate::world::{Disk, Kind, Running};
 use nix::sys::signal::Signal;
 
 /// Every way there is to arbitrate over this target.

@@ -1,6 +1,6 @@
 //! `qctl disk check` over iSCSI: two sessions are two nexuses, so the rules can be tried out with one URL.
 
-use crate::world::{Disk, Kind};
+use super::world::{Disk, Kind};
 use std::collections::BTreeSet;
 use std::io::{Read, Write, copy};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -1,6 +1,6 @@
 //! A target among clients that fill it, send garbage, stall, and open a thousand connections.
 
-use crate::world::{Disk, until};
+use super::world::{Disk, until};
 use nix::sys::signal::Signal;
 use scsi::device::{Data, Device as _};
 use scsi::iscsi::initiator::{IscsiDevice, Options, Url, own_isid};

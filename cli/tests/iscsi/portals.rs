@@ -1,7 +1,7 @@
 //! Several portals: several nexuses, each registered; one of them may die.
 
+use super::world::{Disk, Kind, Running, until};
 use crate::lateness::in_time;
-use crate::world::{Disk, Kind, Running, until};
 use nix::sys::signal::Signal;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};

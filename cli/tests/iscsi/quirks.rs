@@ -1,6 +1,6 @@
 //! Targets with the habits of real arrays.
 
-use crate::world::Disk;
+use super::world::Disk;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
 
@@ -78,7 +78,7 @@ fn a_target_that_sends_everybody_to_itself_is_given_up() {
 
 #[test]
 fn a_target_that_takes_no_list_of_algorithms_is_logged_in_to() {
-    let folder = crate::world::Hosts::new();
+    let folder = super::world::Hosts::new();
     let file = |name: &str, secret: &str| {
         let path = folder.file(name);
         std::fs::write(&path, format!("initiator me {secret}\n")).unwrap();

@@ -1,6 +1,6 @@
 //! `qctl target serve`, and what is said when a URL is wrong.
 
-use crate::world::{Disk, Hosts, Running};
+use super::world::{Disk, Hosts, Running};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;

@@ -1,6 +1,6 @@
 //! The verbs of persistent reservations over `iscsi://`: each is a process of its own, and the next finds what it has done.
 
-use crate::world::Disk;
+use super::world::Disk;
 use serde_json::Value;
 
 impl Disk {

@@ -1,6 +1,6 @@
 //! A monitor, a keeper, or both of a group's guards in turn, die or hang.
 
-use crate::world::{BOTH_WAYS, World, far, parent, state, until, until_dead};
+use super::world::{BOTH_WAYS, World, far, parent, state, until, until_dead};
 use nix::sys::signal::{Signal, kill};
 use quorum::monitor::{News, State};
 

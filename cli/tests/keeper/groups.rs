@@ -1,6 +1,6 @@
 //! Starting, freezing, thawing and stopping.
 
-use crate::world::{BOTH_WAYS, Service, World, far, soon, until_dead};
+use super::world::{BOTH_WAYS, Service, World, far, soon, until_dead};
 use quorum::monitor::{ClientError, Refusal, State};
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Whoever keeps groups never keeps anybody else from running.
 
-use crate::world::{World, far, parent};
+use super::world::{World, far, parent};
 use std::fs::{read_dir, read_to_string};
 
 /// What /proc calls the ordinary scheduling policy.

@@ -1,7 +1,7 @@
 //! What is no log, or no longer one: each a clear message with the next step and the right exit code.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,7 +1,7 @@
 //! `qctl log create`: a log is made once, and never over something without consent.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 
 #[test]

@@ -1,7 +1,7 @@
 //! Logs on block devices. Needs root and a loop device; says `skipped: why` where it cannot have them.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use qlog::storage::FileStorage;
 use std::fs::File;
 use std::io;

@@ -1,7 +1,7 @@
 //! `qctl log show`, `verify`, `dump`, `checkpoint` on logs that are whole.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 use qlog::storage::MemoryStorage;
 use qlog::{Cluster, Format, Storage as _};

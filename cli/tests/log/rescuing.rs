@@ -1,7 +1,7 @@
 //! Damaged logs: what is said of them, and what can be saved.
 
+use super::world::World;
 use crate::shown::Shown as _;
-use crate::world::World;
 use insta::assert_snapshot;
 use qlog::inspect::Role;
 

@@ -1,11 +1,11 @@
 //! Worlds from seeds: fixed ones, fresh ones, and a million crashes by command.
 //!
-//! `cargo test --release -p qlog --test sim -- --ignored --nocapture a_million_crashes`
+//! `cargo test --release -p qlog --test qlog -- --ignored --nocapture a_million_crashes`
 //!
-//! `QLOG_SEED=n cargo test --release -p qlog --test sim -- one_seed` repeats one world.
+//! `QLOG_SEED=n cargo test --release -p qlog --test qlog -- one_seed` repeats one world.
 
-use crate::disk::{Fate, Phase};
-use crate::world::{self, DISHONEST, Setting, Tally};
+use super::disk::{Fate, Phase};
+use super::world::{self, DISHONEST, Setting, Tally};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 

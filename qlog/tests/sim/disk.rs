@@ -30,7 +30,7 @@
 //! What never happens, because nothing could stand it: a fault outside a write in flight that hits every copy of
 //! something at once, and two faults from this list in one life.
 
-use crate::rng::Rng;
+use super::rng::Rng;
 use qlog::Storage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,8 +1,8 @@
 //! A history in words: owners on one disk, what happens to it, and the oracle's judgement at the end.
 
-use crate::oracle::{Found, Oracle, Tolerance};
-use crate::tape::Tape;
-use crate::world::claim_of;
+use super::oracle::{Found, Oracle, Tolerance};
+use super::tape::Tape;
+use super::world::claim_of;
 use qlog::inspect::Item;
 use qlog::{
     Claim, ClaimError, Cluster, Format, Guards, Layout, Log, Lsn, Recovered, WriteError,

@@ -1,8 +1,8 @@
 //! A disk for many short runs from one image: what was written lies over the image, sector by sector, and every flush
 //! is a moment at which a crash can be looked at.
 
-use crate::oracle::Oracle;
-use crate::world::{Shared, lock};
+use super::oracle::Oracle;
+use super::world::{Shared, lock};
 use qlog::Storage;
 use std::collections::BTreeSet;
 use std::io;

@@ -1,9 +1,9 @@
 //! What was once wrong, each as a small history. The changes that mended them are in the history of this crate.
 
-use crate::history::{History, Owner, SCALED, Verdict, told};
-use crate::oracle::{Found, Oracle, Tolerance};
-use crate::tape::{Act, Op, Tape};
-use crate::world::claim_of;
+use super::history::{History, Owner, SCALED, Verdict, told};
+use super::oracle::{Found, Oracle, Tolerance};
+use super::tape::{Act, Op, Tape};
+use super::world::claim_of;
 use qlog::{ClaimError, Format, Guard, Guards, Lsn, Note, OpenError, WriteError};
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Room in the ring: for owners in a row that write little and die, for the one who comes after a full log, and how often a
 //! checkpoint is asked for.
 
-use crate::disk::{Disk, Fate, Port};
-use crate::rng::Rng;
-use crate::world::{claim_by_right_of, claim_of, image};
+use super::disk::{Disk, Fate, Port};
+use super::rng::Rng;
+use super::world::{claim_by_right_of, claim_of, image};
 use qlog::storage::MemoryStorage;
 use qlog::{Format, Log, Lsn, Storage, WriteError, open};
 use std::sync::Arc;

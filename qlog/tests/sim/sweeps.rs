@@ -3,10 +3,10 @@
 //! A flipped bit is mended or an error. A sector may cost the frame that was acknowledged last and that nothing
 //! follows; everything else is served from a second copy, or is an error.
 
-use crate::oracle::{Found, Oracle, Tolerance};
-use crate::overlay::{Over, Overlay, Patch, SECTOR};
-use crate::rng::Rng;
-use crate::world::{Shared, claim_of, image};
+use super::oracle::{Found, Oracle, Tolerance};
+use super::overlay::{Over, Overlay, Patch, SECTOR};
+use super::rng::Rng;
+use super::world::{Shared, claim_of, image};
 use qlog::storage::MemoryStorage;
 use qlog::{Format, Guards, Lsn, open};
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! Many threads on one handle while the storage fails at its k-th I/O, for every k: nobody hangs, everybody is told
 //! the same, and the next open is within the oracle.
 
-use crate::disk::{Disk, Fate};
-use crate::oracle::Found;
-use crate::rng::Rng;
-use crate::world::{claim_of, geometry, image};
+use super::disk::{Disk, Fate};
+use super::oracle::Found;
+use super::rng::Rng;
+use super::world::{claim_of, geometry, image};
 use qlog::{Guards, Log, Lsn, Poisoned, WriteError};
 use std::collections::BTreeMap;
 use std::sync::Mutex;

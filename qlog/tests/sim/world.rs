@@ -1,9 +1,9 @@
 //! One world: a disk, the lives of the log's owners on it, and the oracle over all of them. Everything follows from
 //! the seed but the log's id, which `qlog` draws itself and which decides nothing.
 
-use crate::disk::{Disk, Fate, Phase, Port};
-use crate::oracle::{Found, Oracle, Tolerance};
-use crate::rng::Rng;
+use super::disk::{Disk, Fate, Phase, Port};
+use super::oracle::{Found, Oracle, Tolerance};
+use super::rng::Rng;
 use qlog::storage::MemoryStorage;
 use qlog::{
     Claim, ClaimError, Cluster, Fencing, Format, Guards, Log, Note, Owner, Proof, Recovered,

@@ -5,10 +5,9 @@
 //! script tells step by step: it comes out differently. That a script of the machine alone notices, too, is shown in
 //! `quorum/core/tests`.
 //!
-//! `WORLDS=1000 cargo test -p quorum-sim --test cluster_guards -- --ignored` tries so many seeds where none is named, and tells what it found.
+//! `WORLDS=1000 cargo test --workspace --test sim every_guard -- --ignored` tries so many seeds where none is named, and tells what it found.
 
-mod whole;
-
+use crate::whole;
 use quorum_core::node::Guards;
 use quorum_core::tenancy::custody as disks;
 use quorum_core::{membership, placement, update};
@@ -565,7 +564,7 @@ const DISKS: &[(disks::Guard, Witness)] = &[
 
 /// What comes out of the scripts that the environment names, without each of the guards, or without one: for who writes them.
 #[test]
-#[ignore = "a tool: TOLD=FILE,… [WITHOUT=GUARD] cargo test -p quorum-sim --test cluster_guards notice -- --ignored --nocapture"]
+#[ignore = "a tool: TOLD=FILE,… [WITHOUT=GUARD] cargo test --workspace --test sim cluster_guards::notice -- --ignored --nocapture"]
 #[expect(clippy::print_stdout, reason = "somebody reads it")]
 fn what_scripts_notice() {
     let (told, one) = (std::env::var("TOLD"), std::env::var("WITHOUT").ok());

@@ -1,6 +1,6 @@
 //! Clusters with sets of one, three and five quorum disks.
 //!
-//! More of them: `SEED=0 SEEDS=1000 cargo test -p quorum-sim --test disk_sets keep`, and `STEP=1` for every single fault.
+//! More of them: `SEED=0 SEEDS=1000 cargo test --workspace --test sim disk_sets::`, and `STEP=1` for every single fault.
 
 use quorum_core::node::Guards;
 use quorum_sim::cluster::{

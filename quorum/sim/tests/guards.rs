@@ -6,13 +6,11 @@
 //! `testscripts/guards`, for what no seed brings about: hosts that were cloned, and tools that act behind an owner's back.
 //! That a script of the machine alone comes out differently, too, is shown in `quorum/core/tests/arbitration/guards.rs`.
 
-mod worlds;
-
+use crate::worlds::{outcome, text};
 use quorum_core::arbitration::{Guard, Guards, Mode};
 use quorum_sim::plan::{Asked, Plan};
 use quorum_sim::run::run;
 use quorum_sim::world::Tells;
-use worlds::{outcome, text};
 
 /// Worlds behind the one that is named.
 const TRIES: u64 = 100;

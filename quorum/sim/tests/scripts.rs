@@ -1,10 +1,6 @@
 //! Worlds that are told step by step: each script is one behaviour, by its name.
 
-mod migrations;
-mod replicated;
-mod whole;
-mod worlds;
-
+use crate::{whole, worlds};
 use quorum_core::arbitration::Guards;
 use std::path::Path;
 

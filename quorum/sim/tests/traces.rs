@@ -4,8 +4,7 @@
 //! is a script with several machines and every checker, or that of the seed in which a checker misses the guard that mends
 //! the trace (`guards.rs`).
 
-mod worlds;
-
+use crate::worlds;
 use quorum_core::arbitration::{Guard, Guards};
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! A disk that goes silent for longer than its owner may go on, under a process that lives on: a cluster's node does not
 //! end with its term.
 
-use crate::{Owner, World};
+use super::{Owner, World};
 use quorum::arbiter::{Arbiter, Happening, LockError, StartError};
 use quorum_core::arbitration::{BarrierKind, Event, KeyParts, Stopped};
 use scsi::reservation::{Capabilities, Exchange, Verb};

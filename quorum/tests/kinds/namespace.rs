@@ -47,7 +47,7 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
         .arg(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            test,
+            &format!("kinds::{test}"),
             "--include-ignored",
             "--nocapture",
             "--test-threads=1",

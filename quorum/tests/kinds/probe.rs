@@ -1,7 +1,7 @@
 //! The port by which a load balancer finds a group.
 
-use crate::namespace::inside;
-use crate::{LONG, place, quietly, refusal, trouble};
+use super::namespace::inside;
+use super::{LONG, place, quietly, refusal, trouble};
 use quorum::kinds::{Kind, probe};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -264,7 +264,12 @@ fn connections_that_another_user_forgets_leave_room_for_operators() {
     };
     let _server = AdminServer::start(settings, |ask| ask.reply.answer("here")).unwrap();
     let mut crowd = Command::new("/proc/self/exe")
-        .args(["--exact", "admin::a_crowd", "--ignored", "--nocapture"])
+        .args([
+            "--exact",
+            "service::admin::a_crowd",
+            "--ignored",
+            "--nocapture",
+        ])
         .env("SOCKET", &socket)
         .uid(NOBODY)
         .gid(NOBODY)

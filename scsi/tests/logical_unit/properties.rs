@@ -3,7 +3,7 @@
 //! The oracle is a second, slow reading of the access tables: it knows nothing of the unit but what
 //! READ FULL STATUS says and who reserved by SPC-2.
 
-use crate::commands::{self, Sent, nexus};
+use super::commands::{self, Sent, nexus};
 use proptest::prelude::*;
 use scsi::logical_unit::{
     ATTENTIONS_MAX, Accepted, Behaviour, Config, LogicalUnit, MemoryMedia, Nexus, Tag,

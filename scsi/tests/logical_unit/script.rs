@@ -14,7 +14,7 @@
 //! | `reset SCOPE`, `a: lost`, `a: clear-task-set`, `power-cycle` | what happens to the unit |
 //! | `state` | what is registered and held, and who has which attentions waiting |
 
-use crate::commands::{self, Sent, name_of, nexus, plain, words};
+use super::commands::{self, Sent, name_of, nexus, plain, words};
 use goldenscript::{Argument, Command as Line, Context};
 use scsi::logical_unit::{
     Accepted, Behaviour, Config, LogicalUnit, MemoryMedia, Nexus, Outcome, Tag,

@@ -1,7 +1,7 @@
 //! Torn or corrupt: what tells that a log does not end where its frames do.
 
-use crate::history::{History, SCALED, Verdict, told};
-use crate::world::claim_of;
+use crate::sim::history::{History, SCALED, Verdict, told};
+use crate::sim::world::claim_of;
 use qlog::{Format, Guards};
 
 pub(super) fn a_damaged_frame_before_a_whole_one_is_no_end(guards: Guards) -> Verdict {

@@ -1,9 +1,9 @@
 //! What a frame, a head or a superblock is part of every sum: its place, its lap, its log, and what was before it.
 
-use crate::history::{History, SCALED, Verdict, told};
-use crate::oracle::{Found, Tolerance};
-use crate::tape::Tape;
-use crate::world::claim_of;
+use crate::sim::history::{History, SCALED, Verdict, told};
+use crate::sim::oracle::{Found, Tolerance};
+use crate::sim::tape::Tape;
+use crate::sim::world::claim_of;
 use qlog::{Format, Guards, WriteError};
 
 /// The last bytes of a disk are those of its last partition, the second copies of the superblocks among them; whoever

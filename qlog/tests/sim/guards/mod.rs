@@ -8,7 +8,7 @@ mod identity;
 mod owners;
 mod places;
 
-use crate::history::Verdict;
+use crate::sim::history::Verdict;
 use ends::*;
 use identity::*;
 use owners::*;

@@ -1,9 +1,9 @@
 //! Two owners at once, and what of the older one arrives late. Nothing fences here: the disk does as each of them says.
 
-use crate::history::{History, Verdict, told};
-use crate::oracle::{Found, Tolerance};
-use crate::tape::{Act, Op};
-use crate::world::claim_of;
+use crate::sim::history::{History, Verdict, told};
+use crate::sim::oracle::{Found, Tolerance};
+use crate::sim::tape::{Act, Op};
+use crate::sim::world::claim_of;
 use qlog::{Claim, Fencing, Guards, Proof, WriteError};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

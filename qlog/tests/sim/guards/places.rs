@@ -1,7 +1,7 @@
 //! Good data is not written over before what replaces it is there.
 
-use crate::history::{History, Verdict, told};
-use crate::tape::{Act, Op};
+use crate::sim::history::{History, Verdict, told};
+use crate::sim::tape::{Act, Op};
 use qlog::{Guards, WriteError};
 
 pub(super) fn a_torn_write_behind_an_acknowledged_record_leaves_it_alone(

@@ -5,15 +5,15 @@
 //! every flush; of each, every state that a crash under the writes before it may leave ([`states`]); from each of
 //! these, recovery and the next claim, and every state that a crash of *that* may leave.
 //!
-//! `cargo test --release -p qlog --test sim -- --ignored --nocapture every_small_world`
+//! `cargo test --release -p qlog --test qlog -- --ignored --nocapture every_small_world`
 
 mod states;
 mod workload;
 
-use crate::oracle::{Found, Oracle, Tolerance};
-use crate::overlay::{Moment, Over, Overlay, Patch};
-use crate::rng::Rng;
-use crate::world::{Shared, claim_of, lock};
+use crate::sim::oracle::{Found, Oracle, Tolerance};
+use crate::sim::overlay::{Moment, Over, Overlay, Patch};
+use crate::sim::rng::Rng;
+use crate::sim::world::{Shared, claim_of, lock};
 use qlog::{Guard, Guards, Layout};
 use states::{Missing, States};
 use std::collections::HashSet;

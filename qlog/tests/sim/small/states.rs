@@ -6,8 +6,8 @@
 //! Of a superblock copy, which is 64 sectors, three cases can be told apart: none of it, all of it, and a part. A part is
 //! never whole, for its sums cover every byte; without its first sector it is remains as any other, or nothing, as none of it.
 
-use crate::overlay::{Over, Patch, SECTOR};
-use crate::rng::Rng;
+use crate::sim::overlay::{Over, Patch, SECTOR};
+use crate::sim::rng::Rng;
 use std::ops::Range;
 use std::sync::Arc;
 

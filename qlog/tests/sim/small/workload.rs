@@ -1,9 +1,9 @@
 //! What owners do in a small world.
 
-use crate::history::{SCALED, sized};
-use crate::oracle::{Found, Oracle};
-use crate::overlay::{Over, Overlay};
-use crate::world::{Shared, claim_by_right_of, image, lock};
+use crate::sim::history::{SCALED, sized};
+use crate::sim::oracle::{Found, Oracle};
+use crate::sim::overlay::{Over, Overlay};
+use crate::sim::world::{Shared, claim_by_right_of, image, lock};
 use qlog::{Format, Guards, Log, Lsn, WriteError};
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@
 //! guard, the script that is about it; with that guard alone off, the script must come out differently, or
 //! fail on a checker.
 
-use crate::script::Script;
+use super::script::Script;
 use quorum_core::arbitration::{Guard, Guards};
 use std::path::Path;
 

@@ -1,9 +1,9 @@
 //! The scripts under `testscripts/arbitration`: each is one behaviour, by its name.
 //!
-//! A script begins with `machine …` (one machine, its answers given by hand: see [`crate::alone`]) or with
+//! A script begins with `machine …` (one machine, its answers given by hand: see [`super::alone`]) or with
 //! `world …` (several machines and a disk on a virtual clock: see [`quorum_sim::script`]).
 
-use crate::alone::Alone;
+use super::alone::Alone;
 use goldenscript::{Command, Context};
 use quorum_core::arbitration::Guards;
 use quorum_sim::script::Together;

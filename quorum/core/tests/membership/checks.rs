@@ -1,6 +1,6 @@
 //! What the leases are for: a right is never held by two, and no owner counts as over what still goes on.
 
-use crate::world::World;
+use super::world::World;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Membership;
 

@@ -2,7 +2,7 @@
 //!
 //! With that guard alone off, the script that is about it comes out differently, or a check objects.
 
-use crate::script::Script;
+use super::script::Script;
 use quorum_core::membership::{Guard, Guards};
 use std::path::Path;
 

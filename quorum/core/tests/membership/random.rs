@@ -1,8 +1,8 @@
 //! Random worlds: two to five nodes, wrong clocks, lost messages, stalls, restarts with old copies, silent disks.
 //!
-//! `SEEDS=1000 cargo test -p quorum-core --test membership random` runs more of them.
+//! `SEEDS=1000 cargo test --workspace --test machines membership::random` runs more of them.
 
-use crate::world::{Arbiter, What, World};
+use super::world::{Arbiter, What, World};
 use quorum_core::arbitration::Mode;
 use quorum_core::membership::{Guard, Guards};
 use quorum_core::times::{ClusterTimes, Profile};

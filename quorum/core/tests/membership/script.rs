@@ -24,7 +24,7 @@
 //! show                   what each node is, what it may do and for how long
 //! ```
 
-use crate::world::{What, World};
+use super::world::{What, World};
 use goldenscript::{Argument, Command, Context};
 use quorum_core::arbitration::Mode;
 use quorum_core::ids::{DiskSince, Epoch, NodeNumber, Position};

@@ -12,7 +12,7 @@
 
 mod order;
 
-use crate::checks;
+use super::checks;
 use quorum_core::Instant;
 use quorum_core::ids::{ClusterId, Epoch, Life, NodeNumber, Position};
 use quorum_core::membership::{Datagram, DiskNews, Guards, Membership, NodeStanding, Output};
@@ -414,7 +414,7 @@ impl World {
                     self.begin(number, What::Known(node.0));
                 }
                 Output::Event(event) => {
-                    let text = crate::words::event(&event);
+                    let text = super::words::event(&event);
                     self.count(text.split(' ').next().unwrap_or_default());
                     self.tell(number, &text);
                 }

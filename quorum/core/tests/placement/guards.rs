@@ -1,6 +1,6 @@
 //! Every guard, switched off: the script that is about it comes out differently.
 
-use crate::script::Script;
+use super::script::Script;
 use quorum_core::placement::{Guard, Guards};
 use std::path::Path;
 

@@ -5,7 +5,7 @@
 //! * a round makes one order for a group at most, and the same ones on every node;
 //! * when everything is well again, every group that is wanted runs.
 
-use crate::world::World;
+use super::world::World;
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use quorum_core::change::{Change, NewResource, Setting, Verb};

@@ -25,7 +25,7 @@
 //! what-if network W [N] | disk     the same for a network, everywhere or for one node, and for the quorum disk
 //! ```
 
-use crate::world::World;
+use super::world::World;
 use goldenscript::{Command, Context};
 use quorum_core::change::{Change, Verb};
 use quorum_core::placement::{Guards, WhatIf, avoided, forecast};

@@ -123,7 +123,7 @@ impl World {
             } else {
                 ""
             };
-            (name.to_owned(), crate::spec(needs))
+            (name.to_owned(), super::spec(needs))
         };
         let mut world = Self {
             runner: Runner::new(Instant::ZERO, Duration::from_mins(10)),
@@ -136,7 +136,7 @@ impl World {
             news: VecDeque::new(),
             lives: BTreeMap::new(),
         };
-        crate::unguard(world.spec("disk"));
+        super::unguard(world.spec("disk"));
         world.runner.found(world.now, Vec::new());
         world.get_lease();
         world.assign();
@@ -361,7 +361,7 @@ impl World {
             };
             found.push(Found {
                 unit: life.unit.clone(),
-                spec: crate::spec(""),
+                spec: super::spec(""),
                 state,
                 frozen: life.frozen,
             });

@@ -7,7 +7,7 @@
 //! | nothing twice | a request is in the log once, and is answered the same each time |
 //! | nothing back | a copy never goes back while its node runs |
 
-use crate::world::World;
+use super::world::World;
 use quorum_core::database::{Database, What};
 use quorum_core::ids::{NodeNumber, Position};
 use quorum_core::update::{Record, Reply};
@@ -152,7 +152,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     }
     world.checker.holds_what_it_told()?;
     for (number, node) in &world.nodes {
-        let (name, copy) = (crate::words::node(*number), node.copy());
+        let (name, copy) = (super::words::node(*number), node.copy());
         let (position, digest) = (copy.position(), copy.database().digest());
         let checker = &mut world.checker;
         let was_lost = checker.lost.contains(&(position, digest));

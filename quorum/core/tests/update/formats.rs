@@ -44,7 +44,7 @@ fn records() -> Vec<Record> {
     ];
     let record = |(position, previous, request, what)| {
         Record::of(Transaction {
-            cluster: crate::world::CLUSTER,
+            cluster: super::world::CLUSTER,
             position,
             previous,
             at_ms: 1_766_000_000_000,

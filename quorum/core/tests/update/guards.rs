@@ -1,6 +1,6 @@
 //! Every guard, switched off: which script notices.
 
-use crate::script::Script;
+use super::script::Script;
 use quorum_core::update::{Guard, Guards};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;

@@ -2,8 +2,8 @@
 //! that the disk loses, and parcels that come late, twice or never. The checker looks after every step. In the end all is
 //! healed, and then all copies are equal and every request has its answer.
 
-use crate::checker;
-use crate::world::{Fate, Role, Wish, World};
+use super::checker;
+use super::world::{Fate, Role, Wish, World};
 use quorum_core::database::Effect;
 use quorum_core::ids::NodeNumber;
 use quorum_core::update::Guards;

@@ -28,9 +28,9 @@
 //! replay a    copies    watch b POSITION [KEY]    reached b POSITION
 //! ```
 
-use crate::checker;
-use crate::words::{node, number, parcel, position};
-use crate::world::{Fate, Role, Wish, World};
+use super::checker;
+use super::words::{node, number, parcel, position};
+use super::world::{Fate, Role, Wish, World};
 use goldenscript::{Argument, Command, Context};
 use quorum_core::database::{Effect, Value};
 use quorum_core::ids::Epoch;
@@ -315,7 +315,7 @@ impl World {
                 .filter(|(key, _)| !key.as_str().starts_with("fill"))
                 .map(|(key, value)| format!("{key}={value}"))
                 .collect();
-            let name = crate::words::node(*number);
+            let name = super::words::node(*number);
             lines.push(format!(
                 "{name} {role} at {}: {}",
                 database.position(),

@@ -3,7 +3,7 @@
 //! The network keeps everything that was ever sent: each parcel may come late, twice, and in any order. The disk takes one
 //! frame at a time, refuses whoever does not own it, and may lose what it has acknowledged.
 
-use crate::checker::Checker;
+use super::checker::Checker;
 use quorum_core::Instant;
 use quorum_core::database::{Asked, Database, Effect, Refusal};
 use quorum_core::ids::{ClusterId, DiskSince, Epoch, NodeNumber, Position, RequestId};
@@ -234,10 +234,10 @@ impl World {
         };
         if let Some(found) = claimed.contradiction(|_| Some(DiskSince::default())) {
             node.role = Role::Member(claimed.end());
-            let copy = crate::words::node(found.node);
+            let copy = super::words::node(found.node);
             self.say(format!(
                 "{} refuses the log: it is at {}, and {copy} at {}",
-                crate::words::node(number),
+                super::words::node(number),
                 found.log,
                 found.copy
             ));
@@ -365,14 +365,14 @@ impl World {
                     self.checker.forget(number);
                     self.say(format!(
                         "{} sets its copy aside",
-                        crate::words::node(number)
+                        super::words::node(number)
                     ));
                 }
                 (copy, unanswered)
             }
         };
         self.node(number).role = Role::Member(copy);
-        self.say(format!("{} ends: {why}", crate::words::node(number)));
+        self.say(format!("{} ends: {why}", super::words::node(number)));
         for caller in unanswered {
             let request = self.request(caller);
             self.say(format!("{request}: nobody knows"));
@@ -522,11 +522,11 @@ impl World {
                     self.send(to, from, reply);
                 }
                 if let Some(log) = received.contradicts {
-                    let copy = crate::words::node(to);
+                    let copy = super::words::node(to);
                     self.say(format!("{copy} keeps its copy, though the log is at {log}"));
                 }
                 if let Some(aside) = received.aside {
-                    let copy = crate::words::node(to);
+                    let copy = super::words::node(to);
                     let standing = aside.copy.position();
                     self.checker.forget(to);
                     self.say(format!(
@@ -602,8 +602,8 @@ impl World {
     }
 
     fn carry_out(&mut self, number: NodeNumber, output: Output) {
-        let text = crate::words::output(&output, |caller| self.request(caller));
-        self.say(format!("{} {text}", crate::words::node(number)));
+        let text = super::words::output(&output, |caller| self.request(caller));
+        self.say(format!("{} {text}", super::words::node(number)));
         match output {
             Output::Append(record) => self.node(number).work.push_back(Work::Append(record)),
             Output::Checkpoint { upto, database } => {

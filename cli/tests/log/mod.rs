@@ -4,7 +4,6 @@
 //! before it is compared, and every JSON document is held to its schema.
 
 #![expect(
-    clippy::unwrap_used,
     clippy::print_stderr,
     reason = "helpers of tests; what was skipped is said"
 )]
@@ -12,12 +11,6 @@
 mod bad_input;
 mod creating;
 mod devices;
-#[path = "../common/folder.rs"]
-mod folder;
 mod looking;
 mod rescuing;
-#[path = "../common/schema.rs"]
-mod schema;
-#[path = "../common/shown.rs"]
-mod shown;
 mod world;

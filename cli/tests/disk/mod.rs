@@ -4,23 +4,15 @@
 //! What differs from run to run (times, tokens, WWIDs) is replaced by its name before it is compared, and
 //! every JSON document is held to its schema.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 mod bad_input;
 mod check;
 mod faults;
 mod fencing;
-#[path = "../common/folder.rs"]
-mod folder;
 mod help;
 mod holding;
 mod preempting;
 mod reading;
 mod registering;
-#[path = "../common/schema.rs"]
-mod schema;
 mod schemas;
-#[path = "../common/shown.rs"]
-mod shown;
 mod watching;
 mod world;

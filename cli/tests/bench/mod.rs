@@ -1,8 +1,6 @@
 //! `qctl bench` as people run it: what it prints follows its schema, the page stands alone, and a real disk is
 //! safe from it.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Command, Output};

@@ -26,7 +26,8 @@ fn on_a_host(test: &str, shared: &Path) -> Option<Output> {
     let ended = Command::new(script)
         .arg(built())
         .arg(&program)
-        .args(["--ignored", "--exact", "--nocapture", test])
+        .args(["--ignored", "--exact", "--nocapture"])
+        .arg(format!("kinds_unit::{test}"))
         .env(on_host::SHARED, shared)
         .output();
     Some(ended.unwrap())

@@ -4,28 +4,18 @@
 //! nothing at all happens for a minute. A machine that is too late for an owner is told from a failure (see
 //! [`lateness`]).
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 mod bad_input;
 mod command;
-#[path = "../common/folder.rs"]
-mod folder;
 mod host;
-#[path = "../common/lateness.rs"]
-mod lateness;
 mod losing;
 mod mount;
 mod quorum_disk;
 mod quorum_log;
-#[path = "../common/running.rs"]
-mod running;
-#[path = "../common/schema.rs"]
-mod schema;
 mod slips;
 mod units;
 mod world;
 
-use lateness::{in_time, witness};
+use crate::lateness::{in_time, witness};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::io::Read as _;

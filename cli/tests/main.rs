@@ -1,0 +1,20 @@
+//! The tests of the commands that need no cluster, as one program.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
+mod arbitrate;
+mod bench;
+mod disk;
+#[path = "common/folder.rs"]
+mod folder;
+mod iscsi;
+mod keeper;
+#[path = "common/lateness.rs"]
+mod lateness;
+mod log;
+#[path = "common/running.rs"]
+mod running;
+#[path = "common/schema.rs"]
+mod schema;
+#[path = "common/shown.rs"]
+mod shown;

@@ -1,0 +1,14 @@
+//! The tests that play simulated worlds, as one program.
+
+mod cluster_guards;
+mod cluster_traces;
+mod disk_sets;
+mod exhaustive;
+mod guards;
+mod migrations;
+mod random;
+mod replicated;
+mod scripts;
+mod traces;
+mod whole;
+mod worlds;
