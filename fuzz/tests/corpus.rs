@@ -42,7 +42,7 @@ fn every_body_holds_over_the_corpus_and_some_of_its_mutations() {
 }
 
 #[test]
-#[ignore = "half a minute: .ci/run has it"]
+#[ignore = "half a minute: .ci/long has it"]
 fn whole_sweep_every_body_holds_over_every_mutation() {
     mutate(1);
 }

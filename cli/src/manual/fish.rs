@@ -119,11 +119,9 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    #[expect(clippy::print_stderr, reason = "a test that is skipped says so")]
     fn fish_offers_what_can_follow() {
         if Command::new("fish").arg("--version").output().is_err() {
-            eprintln!("skipped: fish is not installed");
-            return;
+            return test_support::skip("it needs fish");
         }
         let script = script(Shell::Fish);
         let offered = |line: &str| {

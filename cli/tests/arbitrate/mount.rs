@@ -25,8 +25,7 @@ impl Volume {
             let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
             output.status.success().then_some(said)
         };
-        let alone = File::create(std::env::temp_dir().join("qctl-test-mount.lock")).ok()?;
-        alone.lock().ok()?;
+        let alone = test_support::lock_for_mounting();
         let (file, target) = (world.file("image"), world.file("mnt"));
         std::fs::create_dir(&target).unwrap();
         File::create(&file).ok()?.set_len(16 << 20).ok()?;
@@ -60,7 +59,7 @@ fn with_volume(scenario: impl Fn(&World, &Volume)) {
         let world = World::new();
         match Volume::new(&world) {
             Some(volume) => scenario(&world, &volume),
-            None => skipped("no root, no loop device or no mke2fs"),
+            None => test_support::skip("it needs root, a loop device and mke2fs"),
         }
     });
 }
@@ -173,7 +172,7 @@ fn a_disk_whose_file_system_another_namespace_still_has_is_not_given_back_and_th
     with_volume(|world, volume| {
         let mut qctl = start(world, volume);
         let Some(container) = Container::start() else {
-            return skipped("no namespace of mounts");
+            return test_support::skip("it needs a mount namespace");
         };
         let named = format!("process {} (sleep)", container.0.id());
         qctl.signal(Signal::SIGTERM);
@@ -248,9 +247,4 @@ fn an_owner_without_the_watchdog_that_it_was_told_to_have_leaves_nothing_mounted
         assert!(!said.contains("command-started"));
         assert_eq!(world.registrations(), 0);
     });
-}
-
-#[expect(clippy::print_stderr, reason = "a test that does not run says so")]
-fn skipped(why: &str) {
-    eprintln!("SKIPPED: {why}");
 }

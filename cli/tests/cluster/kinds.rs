@@ -84,8 +84,7 @@ fn the_nodes_are_asked_before_a_group_gets_what_nobody_could_stop_or_run() {
 #[test]
 fn an_agent_runs_in_a_group() {
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Dummy").exists() {
-        // Most machines have no agents. The library's tests say so aloud.
-        return;
+        return test_support::skip("it needs the package resource-agents");
     }
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);

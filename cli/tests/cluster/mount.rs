@@ -35,14 +35,13 @@ impl Drop for Loop {
 }
 
 /// The group `files` on a, with a file system that no disk guards. None where nothing can be mounted.
-#[expect(clippy::print_stderr, reason = "a test that is skipped says so")]
 fn create_files(world: &World, stop_s: u32) -> Option<Loop> {
     let image = world.file("image");
     File::create(&image).unwrap().set_len(16 << 20).unwrap();
     let device = run("mkfs.ext4", &["-V"])
         .and_then(|_| run("losetup", &["--find", "--show", image.to_str()?]));
     let Some(device) = device.map(Loop) else {
-        eprintln!("SKIPPED: no root, no loop device or no mkfs.ext4");
+        test_support::skip("it needs root, a loop device and mkfs.ext4");
         return None;
     };
     let create = ["group", "create", "files", "--prefer", "a", "--"];

@@ -8,14 +8,13 @@ const INSIDE: &str = "QCTL_TEST_INSIDE";
 const NAMESPACE: [&str; 4] = ["--user", "--map-root-user", "--net", "--mount"];
 
 /// Runs `body`, which is the test of this name, in a namespace without any network.
-#[expect(clippy::print_stderr, reason = "a test that does not run says so")]
 pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         return body();
     }
     let can = Command::new("unshare").args(NAMESPACE).arg("true").status();
     if !can.is_ok_and(|status| status.success()) {
-        eprintln!("SKIPPED {test}: `unshare --user --map-root-user --net` does not work here");
+        test_support::skip("`unshare --user --map-root-user --net` does not work here");
         return;
     }
     let again = Command::new("unshare")

@@ -51,6 +51,8 @@ fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {
             );
         }
         assert!(of_nobody("cluster report -").contains("only root"));
+    } else {
+        test_support::skip("the part about another user needs root");
     }
 
     // A group of the same name has not failed yet.

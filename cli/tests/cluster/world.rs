@@ -237,7 +237,6 @@ impl World {
     }
 
     /// The same, on a full file system for its state. Whatever stood there is there. None where nothing can be mounted.
-    #[expect(clippy::print_stderr, reason = "whoever runs the tests has to know")]
     pub(crate) fn serve_on_a_full_disk(&self, host: &str) -> Option<FullDisk> {
         const FILL: &str = "cp -r \"$1\" \"$1.kept\" && mount -t tmpfs -o size=512k tmpfs \"$1\" && cp -r \"$1.kept/.\" \"$1\" &&
             { cat /dev/zero > \"$1/filler\" 2> /dev/null; shift; exec \"$@\"; }";
@@ -250,10 +249,10 @@ impl World {
         };
         let can = Command::new("unshare").args(namespace).arg("true").status();
         if !can.is_ok_and(|status| status.success()) {
-            eprintln!(
-                "SKIPPED: `unshare {}` does not work here",
+            test_support::skip(&format!(
+                "`unshare {}` does not work here",
                 namespace.join(" ")
-            );
+            ));
             return None;
         }
         let mut command = Command::new("unshare");

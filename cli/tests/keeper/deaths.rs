@@ -1,12 +1,12 @@
 //! A monitor, a keeper, or both of a group's guards in turn, die or hang.
 
-use super::world::{BOTH_WAYS, World, far, parent, state, until, until_dead};
+use super::world::{World, both_ways, far, parent, state, until, until_dead};
 use nix::sys::signal::{Signal, kill};
 use quorum::monitor::{News, State};
 
 #[test]
 fn when_the_monitor_is_killed_nothing_that_it_kept_runs_on_and_the_next_one_starts_it_anew() {
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let mut world = World::new(options);
         let service = world.service();
         let web = world.group("web", "echo $$ > $OUT; exec sleep 1000", far());
@@ -27,7 +27,7 @@ fn when_the_monitor_is_killed_nothing_that_it_kept_runs_on_and_the_next_one_star
 /// A shutdown sends TERM, and waits for whatever ignores it.
 #[test]
 fn at_term_a_monitor_stops_its_groups_cleanly_and_ends() {
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let mut world = World::new(options);
         let service = world.service();
         let script =
@@ -43,7 +43,7 @@ fn at_term_a_monitor_stops_its_groups_cleanly_and_ends() {
 
 #[test]
 fn a_keeper_that_is_killed_takes_its_own_group_along_and_no_other() {
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let world = World::new(options);
         let service = world.service();
         service.starts(&world.looping("db", far()));
@@ -61,7 +61,7 @@ fn a_keeper_that_is_killed_takes_its_own_group_along_and_no_other() {
 
 #[test]
 fn a_monitor_that_hangs_does_not_keep_a_group_running_past_its_deadline() {
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let world = World::new(options);
         let service = world.service();
         service.starts_shortly(|until| world.looping("web", until));
@@ -75,7 +75,7 @@ fn a_monitor_that_hangs_does_not_keep_a_group_running_past_its_deadline() {
 
 #[test]
 fn a_keeper_that_hangs_does_not_keep_its_group_running_past_its_deadline() {
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let world = World::new(options);
         let service = world.service();
         service.starts_shortly(|until| world.looping("web", until));

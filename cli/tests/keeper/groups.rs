@@ -1,12 +1,12 @@
 //! Starting, freezing, thawing and stopping.
 
-use super::world::{BOTH_WAYS, Service, World, far, soon, until_dead};
+use super::world::{Service, World, both_ways, far, soon, until_dead};
 use quorum::monitor::{ClientError, Refusal, State};
 use std::time::Duration;
 
 #[test]
 fn at_its_deadline_a_group_stands_still_and_goes_on_as_the_same_process_when_it_is_thawed() {
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let world = World::new(options);
         let service = world.service();
         service.starts_shortly(|until| world.looping("web", until));
@@ -34,7 +34,7 @@ fn whatever_a_group_has_started_stands_still_and_dies_with_it() {
     // One that has left its session, group and parent, and one that forks without end.
     let script = "setsid sh -c 'setsid sh -c \"echo \\$\\$ > $OUT.deep; exec sleep 1000\" & exit' & \
                   while :; do sh -c 'echo >> $OUT'; done";
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let world = World::new(options);
         let service = world.service();
         service.starts(&world.group("web", script, far()));
@@ -57,7 +57,7 @@ fn whatever_a_group_has_started_stands_still_and_dies_with_it() {
 
 #[test]
 fn a_group_that_does_not_stop_in_its_time_is_killed_and_its_name_is_free_again() {
-    for options in BOTH_WAYS {
+    for options in both_ways() {
         let world = World::new(options);
         let service = world.service();
         let stubborn = world.group(

@@ -3,8 +3,6 @@
 //! Each scenario is played twice: with a control group for each group, where this host allows it, and by signals.
 //! No test asserts a time: each waits for news of the monitor, or for processes to stand still or to be gone.
 
-#![expect(clippy::print_stderr, reason = "a test that is skipped says so")]
-
 mod deaths;
 mod groups;
 mod priority;

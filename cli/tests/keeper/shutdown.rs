@@ -10,9 +10,9 @@ fn a_shutdown_gives_a_command_its_time_and_leaves_nobody_to_wait_for() {
     let has = |path| Path::new(path).exists();
     let is_root = nix::unistd::geteuid().is_root();
     if !is_root || !has("/lib/systemd/systemd") || quorum::keeper::Cgroup::root().is_none() {
-        eprintln!("skipped: it needs root, cgroup2 and systemd");
-        return;
+        return test_support::skip("it needs root, cgroup2 and systemd");
     }
+    let _namespace = test_support::lock_for_mount_namespace();
     let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folder = Folder::new();
     let shared = folder.file("shared");

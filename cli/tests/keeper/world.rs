@@ -18,8 +18,15 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A group writes this file over and over, as long as it runs.
 const LOOP: &str = "trap 'exit 3' TERM; while :; do echo >> $OUT; sleep 0.001; done";
 
-/// By control groups, and by signals.
-pub(crate) const BOTH_WAYS: [&[&str]; 2] = [&[], &["--without-cgroups"]];
+/// The options of a monitor that uses control groups, and of one that uses signals.
+pub(crate) fn both_ways() -> Vec<&'static [&'static str]> {
+    let signals: &[&str] = &["--without-cgroups"];
+    if nix::unistd::geteuid().is_root() && Cgroup::root().is_some() {
+        return vec![&[], signals];
+    }
+    test_support::skip("the part with control groups needs root and cgroup2");
+    vec![signals]
+}
 
 pub(crate) struct World {
     folder: Folder,

@@ -200,7 +200,7 @@ fn a_file_that_may_only_be_read_is_looked_at_all_the_same() {
 #[test]
 fn without_the_privilege_to_read_it() {
     if !nix::unistd::geteuid().is_root() {
-        return; // The test of a process that is not privileged needs somebody who can become one.
+        return test_support::skip("it needs root to become another user");
     }
     let world = World::with_used_log();
     let nobody = 65534;

@@ -1,4 +1,4 @@
-//! Logs on block devices. Needs root and a loop device; says `skipped: why` where it cannot have them.
+//! Logs on block devices. Needs root and a loop device.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -25,8 +25,8 @@ impl Loop {
             Ok(output) if output.status.success() => Some(Self {
                 node: String::from_utf8(output.stdout).unwrap().trim().to_owned(),
             }),
-            other => {
-                eprintln!("skipped: no loop device: {other:?}");
+            Ok(_) | Err(_) => {
+                test_support::skip("it needs root and a loop device");
                 None
             }
         }
@@ -96,6 +96,7 @@ fn udev_may_look_at_a_device_while_its_log_is_written() {
 
 #[test]
 fn what_is_mounted_is_never_written_over() {
+    let _mounting = test_support::lock_for_mounting();
     let world = World::new();
     let Some(device) = Loop::over(&world, "disk", 8) else {
         return;
@@ -103,8 +104,7 @@ fn what_is_mounted_is_never_written_over() {
     let node = &device.node;
     let made = Command::new("mkfs.ext4").args(["-q", "-F", node]).status();
     if !made.is_ok_and(|status| status.success()) {
-        eprintln!("skipped: no mkfs.ext4");
-        return;
+        return test_support::skip("it needs mkfs.ext4");
     }
     let (plan, code) = world.document(&format!("log create {node}"));
     assert_eq!(

@@ -3,11 +3,6 @@
 //! Each test has a directory of its own. What differs from run to run (ids, times, tokens) is replaced by its name
 //! before it is compared, and every JSON document is held to its schema.
 
-#![expect(
-    clippy::print_stderr,
-    reason = "helpers of tests; what was skipped is said"
-)]
-
 mod bad_input;
 mod creating;
 mod devices;

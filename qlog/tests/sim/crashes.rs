@@ -1,4 +1,4 @@
-//! Worlds from seeds: fixed ones, fresh ones, and a million crashes by command.
+//! Worlds from seeds: fixed ones, those of `QCTL_TESTS_SEED`, and a million crashes by command.
 //!
 //! `cargo test --release -p qlog --test qlog -- --ignored --nocapture a_million_crashes`
 //!
@@ -46,9 +46,9 @@ fn worlds(first: u64, setting: Setting, enough: impl Fn(&Tally, Duration) -> boo
     tally
 }
 
-fn fresh() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.map_or(0, |now| now.as_secs()) << 20
+/// The first seed of a second range of worlds. `.ci/long` replaces it with a fresh one.
+fn second_seed() -> u64 {
+    test_support::seed_or(1 << 40)
 }
 
 fn setting_of(name: &str) -> Setting {
@@ -146,7 +146,7 @@ fn survey() {
 
 #[test]
 fn appends_beside_checkpoints_lose_nothing() {
-    for first in [1, fresh()] {
+    for first in [1, second_seed()] {
         let tally = worlds(first, setting_of("beside"), |tally, _| {
             tally.crashes() > 4_000
         });
@@ -156,7 +156,7 @@ fn appends_beside_checkpoints_lose_nothing() {
 
 #[test]
 fn no_crash_loses_what_was_acknowledged() {
-    for first in [1, fresh()] {
+    for first in [1, second_seed()] {
         let tally = worlds(first, Setting::HONEST, |tally, _| tally.crashes() > 4_000);
         assert!(tally.percent(|_, frame| frame) >= 30);
         let roots = |phase, _| matches!(phase, Phase::Recovery | Phase::Claim | Phase::Checkpoint);
@@ -178,7 +178,7 @@ fn seeds_that_once_lost() {
 #[test]
 fn a_disk_that_does_wrong_is_noticed_or_served_around() {
     for name in ["dishonest", "flips", "real"] {
-        for first in [1, fresh()] {
+        for first in [1, second_seed()] {
             let tally = worlds(first, setting_of(name), |tally, _| tally.worlds >= 150);
             assert!(tally.refused < tally.worlds);
         }

@@ -111,7 +111,7 @@ fn a_flipped_bit_is_mended_or_told() {
 }
 
 #[test]
-#[ignore = "a minute: .ci/run has it"]
+#[ignore = "a minute: .ci/long has it"]
 fn whole_sweep_every_flipped_bit_is_mended_or_told() {
     flip_bits(1);
 }

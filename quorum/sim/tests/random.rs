@@ -1,4 +1,4 @@
-//! Random worlds, from fixed seeds and from a fresh one, with every checker after every step.
+//! Random worlds, from fixed seeds, with every checker after every step.
 //!
 //! A failure prints the seed of its run, which repeats it alone: `qctl sim arbitration --seed SEED --runs 1`.
 
@@ -7,9 +7,8 @@ use quorum_sim::plan::{Asked, Plan};
 use quorum_sim::run::{Campaign, run};
 use quorum_sim::world::Tells;
 use scsi::logical_unit::Behaviour;
-use std::hash::{BuildHasher as _, RandomState};
 
-/// Worlds of an ordinary test run, for each fixed seed and for the fresh one.
+/// Worlds of an ordinary test run, for each seed.
 const RUNS: u64 = 60;
 
 fn must_hold(seed: u64, asked: Asked, runs: u64) -> Campaign {
@@ -105,12 +104,10 @@ fn on_a_hostile_disk_nobody_believes_wrongly() {
     assert!(campaign.counts.owners > 100, "{:?}", campaign.counts);
 }
 
+/// `.ci/long` replaces this seed with a fresh one.
 #[test]
-#[expect(clippy::print_stdout, reason = "a failure must say which seed it was")]
-fn a_fresh_seed_holds_too() {
-    let seed = RandomState::new().hash_one("fresh") >> 16;
-    println!("fresh seed {seed}");
-    must_hold(seed, Asked::default(), RUNS);
+fn another_seed_holds_too() {
+    must_hold(test_support::seed_or(1 << 40), Asked::default(), RUNS);
 }
 
 #[test]

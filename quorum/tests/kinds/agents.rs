@@ -2,7 +2,7 @@
 //!
 //! Each is started, looked at, stopped, and looked at again, in namespaces of its own.
 
-use super::namespace::{host, inside, skip, tell};
+use super::namespace::{host, inside, tell};
 use super::{place, quietly};
 use quorum::kinds::{Outcome, ocf};
 use std::path::Path;
@@ -213,10 +213,7 @@ fn run(agent: &Agent) -> Outcome {
 fn agents_run_as_they_are() {
     let test = "agents::agents_run_as_they_are";
     if !Path::new(AGENTS).exists() {
-        return skip(
-            test,
-            "there are no agents: they are in the package resource-agents",
-        );
+        return test_support::skip("it needs the package resource-agents");
     }
     inside(test, || {
         for agent in QUICK {

@@ -38,8 +38,11 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     let can = Command::new("unshare").args(namespace).arg("true").output();
     if !can.is_ok_and(|output| output.status.success()) {
         let namespace = namespace.join(" ");
-        return skip(test, &format!("`unshare {namespace}` does not work here"));
+        return test_support::skip(&format!("`unshare {namespace}` does not work here"));
     }
+    let _namespace = test_support::lock_for_mount_namespace();
+    // Process numbers repeat in namespaces, so they cannot keep temporary files apart.
+    let temporary = super::Folder::new();
     let again = Command::new("unshare")
         .args(namespace)
         // A first process that waits for those whose parents have ended. What starts note about this host is the test's alone.
@@ -53,6 +56,7 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
             "--test-threads=1",
         ])
         .env(INSIDE, "1")
+        .env("TMPDIR", temporary.path())
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&again.stdout);
@@ -60,11 +64,6 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     let ran = again.status.success() && text.contains("1 passed");
     assert!(ran, "in its namespace:\n{text}{errors}");
     tell(&errors);
-}
-
-/// Says that a test proves nothing on this machine.
-pub(crate) fn skip(test: &str, why: &str) {
-    tell(&format!("SKIPPED {test}: {why}\n"));
 }
 
 /// Past the harness, which keeps what tests print to itself.

@@ -1,7 +1,7 @@
 //! Agents, as a worker and a monitor use them.
 
 use super::address::{addresses, client};
-use super::namespace::{host, inside, skip};
+use super::namespace::{host, inside};
 use super::{Folder, place, quietly, refusal, trouble, until};
 use quorum::kinds::{Kind, Place, ocf};
 use std::path::Path;
@@ -185,10 +185,7 @@ fn an_agent_that_is_not_here_has_left_nothing_here() {
 fn an_address_of_an_agent_is_hidden_while_its_group_stands_still() {
     let test = "ocf::an_address_of_an_agent_is_hidden_while_its_group_stands_still";
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/IPaddr2").exists() {
-        return skip(
-            test,
-            "there are no agents: they are in the package resource-agents",
-        );
+        return test_support::skip("it needs the package resource-agents");
     }
     inside(test, || {
         let _client = client();

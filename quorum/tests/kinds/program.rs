@@ -1,6 +1,6 @@
 //! Types of others: programs that the tests write, and the two examples.
 
-use super::namespace::{host, inside, skip};
+use super::namespace::{host, inside};
 use super::{Folder, place, quietly, refusal, trouble, until};
 use quorum::kinds::{Kind, Place, program};
 use std::path::Path;
@@ -155,8 +155,8 @@ fn the_example_in_rust_waits_until_its_server_answers() {
     let folder = own.parent().unwrap().parent().unwrap();
     let example = folder.join("examples/answering_server");
     if !example.exists() {
-        let why = "it is not built; `cargo test --package quorum --all-features` does that";
-        return skip(test, why);
+        let why = "the example is not built; `cargo test --workspace` builds it";
+        return test_support::skip(why);
     }
     let example = example.display().to_string();
     inside(test, || {

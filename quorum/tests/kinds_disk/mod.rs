@@ -3,7 +3,6 @@
 
 #![cfg(feature = "cluster")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
-#![expect(clippy::print_stderr, reason = "a test that is skipped says so")]
 
 mod deaf;
 
@@ -33,12 +32,11 @@ impl World {
         let name = format!("quorum-kinds-disk-{}-{number}", std::process::id());
         let folder = std::env::temp_dir().join(name);
         fs::create_dir(&folder).unwrap();
-        let alone = File::create(std::env::temp_dir().join("qctl-test-mount.lock")).unwrap();
-        alone.lock().unwrap();
+        let alone = test_support::lock_for_mounting();
         let has_mkfs = run("mkfs.ext4", &["-V"]).is_some();
         let device = has_mkfs.then(|| loop_device(&folder.join("image")));
         let Some(device) = device.flatten() else {
-            eprintln!("skipped: no root, no loop device or no mkfs.ext4");
+            test_support::skip("it needs root, a loop device and mkfs.ext4");
             fs::remove_dir_all(folder).unwrap();
             return None;
         };
@@ -485,7 +483,7 @@ fn who_cannot_let_it_go_and_does_not_use_it_lives_on() {
     let Some(world) = World::new() else { return };
     let can = run("unshare", &["--user", "--map-root-user", "--mount", "true"]);
     if can.is_none() {
-        return eprintln!("skipped: no namespaces of users");
+        return test_support::skip("it needs user namespaces");
     }
     let mut a = world.kind("a", "1.7", &[("format", "ext4")]);
     start(&mut *a).unwrap();
@@ -582,7 +580,7 @@ fn ntfs_is_mounted_by_what_there_is_also_after_a_crash() {
         // Nothing is made that could not be mounted, or the program is named that is missing.
         let missing = start(&mut *a).unwrap_err();
         assert!(missing.contains("ntfs-3g"), "{missing}");
-        return eprintln!("skipped: no mkfs.ntfs");
+        return test_support::skip("it needs mkfs.ntfs");
     }
     start(&mut *a).unwrap();
     a.check(true).unwrap();

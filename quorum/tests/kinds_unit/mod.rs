@@ -3,7 +3,6 @@
 
 #![cfg(feature = "cluster")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
-#![expect(clippy::print_stderr, reason = "a test that is skipped says so")]
 
 mod more_on_host;
 mod on_host;
@@ -19,9 +18,10 @@ fn on_a_host(test: &str, shared: &Path) -> Option<Output> {
     let cgroup = quorum::keeper::Cgroup::root();
     let is_root = nix::unistd::geteuid().is_root();
     if !is_root || !has("/lib/systemd/systemd") || cgroup.is_none() {
-        eprintln!("skipped: it needs root, cgroup2 and systemd");
+        test_support::skip("it needs root, cgroup2 and systemd");
         return None;
     }
+    let _namespace = test_support::lock_for_mount_namespace();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kinds_unit/host.sh");
     let ended = Command::new(script)
         .arg(built())
@@ -46,6 +46,10 @@ fn passes(test: &str) {
     let errors = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{said}\n{errors}");
     assert!(said.contains("1 passed"), "{said}\n{errors}");
+    let skipped = errors.lines().find(|line| line.contains("SKIPPED "));
+    if let Some((_test, reason)) = skipped.and_then(|line| line.split_once(": ")) {
+        test_support::skip(reason);
+    }
 }
 
 #[test]

@@ -248,7 +248,7 @@ const SCRIPT: &str = "#!/bin/sh\n\
 #[ignore = "another test runs it on a host of its own"]
 fn a_service_that_is_only_an_init_script_becomes_a_resource() {
     if !Path::new("/lib/systemd/system-generators/systemd-sysv-generator").exists() {
-        return;
+        return test_support::skip("it needs systemd-sysv-generator");
     }
     fs::write("/etc/init.d/oldd", SCRIPT).unwrap();
     let chmod = ["+x", "/etc/init.d/oldd"];

@@ -253,8 +253,7 @@ const NOBODY: u32 = 65534;
 #[test]
 fn connections_that_another_user_forgets_leave_room_for_operators() {
     if !nix::unistd::geteuid().is_root() {
-        let text = b"SKIPPED: only root can be another user\n";
-        return std::io::stdout().write_all(text).unwrap();
+        return test_support::skip("it needs root to become another user");
     }
     let folder = Folder::new();
     let socket = folder.path().join("admin.sock");

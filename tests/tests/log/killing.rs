@@ -11,7 +11,7 @@ macro_rules! volume_or_skip {
         match Volume::new($kind) {
             Ok(volume) => volume,
             Err(why) => {
-                eprintln!("skipped: {why}");
+                test_support::skip(&why);
                 return;
             }
         }

@@ -1,13 +1,13 @@
 //! The log on the real world's disks: owners that are killed, file systems that fill up, turn read-only or die.
 //!
 //! The owner and the check are `lab-log` (tests/src/log): the parent here keeps what the owner said to be
-//! acknowledged, kills it, or its file system, and asks the check. What needs root or a program that is not there says
-//! `skipped: why` on stderr (`cargo test -p tests --test log -- --nocapture`).
+//! acknowledged, kills it, or its file system, and asks the check.
+//! A test that lacks root or a program reports that it was skipped.
 
 #![expect(
     clippy::unwrap_used,
     clippy::print_stderr,
-    reason = "helpers of tests; what was skipped is said"
+    reason = "helpers of tests; they print what they have checked"
 )]
 
 mod killing;

@@ -61,11 +61,9 @@ fn an_agent_finds_what_pacemaker_would_tell_it() {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a test that is skipped says so")]
 fn an_agent_of_debian_s_understands_every_event() {
     if !Path::new(FILE_AGENT).exists() {
-        eprintln!("skipped: the package pacemaker-common is not installed");
-        return;
+        return test_support::skip("it needs the package pacemaker-common");
     }
     let heard = std::env::temp_dir().join(format!("quorum-alerts-{}", std::process::id()));
     let agent = Agent {

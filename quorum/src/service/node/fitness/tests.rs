@@ -93,14 +93,10 @@ fn a_file_that_appears_is_reported_by_the_kernel() {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "whoever runs the tests has to know")]
 fn a_node_is_fit_again_when_its_link_is_back() {
     // The namespace is that of this thread, and of those that it starts.
     let test = std::thread::spawn(|| {
-        if let Err(why) = unshare(CloneFlags::CLONE_NEWNET) {
-            eprintln!("SKIPPED: no network namespace of its own: {why}");
-            return;
-        }
+        unshare(CloneFlags::CLONE_NEWNET)?;
         let ip = |args: &str| {
             let status = Command::new("ip").args(args.split(' ')).status();
             assert!(status.unwrap().success(), "ip {args}");
@@ -123,8 +119,11 @@ fn a_node_is_fit_again_when_its_link_is_back() {
         assert!(changes.wait(PATIENCE));
         fitness.of_networks()();
         assert!(told.recv_timeout(PATIENCE).unwrap().is_empty());
+        nix::Result::Ok(())
     });
-    test.join().unwrap();
+    if let Err(why) = test.join().unwrap() {
+        test_support::skip(&format!("it needs root for a network namespace: {why}"));
+    }
 }
 
 #[test]

@@ -1,0 +1,93 @@
+//! The manifests turn off Cargo's search for tests, and targets that have none. These checks
+//! find tests that would never run because of that.
+
+use std::fs::{read_dir, read_to_string};
+use std::path::{Path, PathBuf};
+
+/// The folder and the manifest of every member of the workspace.
+fn members() -> Vec<(PathBuf, String)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let workspace = read_to_string(root.join("Cargo.toml")).unwrap();
+    let (_, rest) = workspace.split_once("members = [").unwrap();
+    let (list, _) = rest.split_once(']').unwrap();
+    let folders = list
+        .split('"')
+        .skip(1)
+        .step_by(2)
+        .map(|name| root.join(name));
+    let with_manifest = |folder: PathBuf| {
+        let manifest = read_to_string(folder.join("Cargo.toml")).unwrap();
+        (folder, manifest)
+    };
+    folders.map(with_manifest).collect()
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    read_dir(folder).unwrap().map(|entry| entry.unwrap().path())
+}
+
+/// The Rust files at or below `path`.
+fn sources(path: &Path) -> Vec<PathBuf> {
+    if path.is_dir() {
+        return entries(path).flat_map(|entry| sources(&entry)).collect();
+    }
+    let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+    is_rust.then(|| path.to_owned()).into_iter().collect()
+}
+
+fn has_test(path: &Path) -> bool {
+    let text = read_to_string(path).unwrap();
+    text.contains("#[test]") || text.contains("test_each_path!")
+}
+
+fn has_doctest(path: &Path) -> bool {
+    let text = read_to_string(path).unwrap();
+    let comments = text.lines().map(str::trim_start).filter_map(|line| {
+        let comment = line.strip_prefix("///").or(line.strip_prefix("//!"))?;
+        comment.trim_start().strip_prefix("```")
+    });
+    let mut opening_fences = comments.step_by(2);
+    opening_fences
+        .any(|kind| ["", "rust", "no_run", "should_panic", "compile_fail"].contains(&kind))
+}
+
+#[test]
+fn every_integration_test_belongs_to_a_program() {
+    for (folder, manifest) in members() {
+        if !manifest.contains("autotests = false") {
+            continue;
+        }
+        let main = read_to_string(folder.join("tests/main.rs")).unwrap();
+        for entry in entries(&folder.join("tests")) {
+            let name = entry.file_stem().unwrap().to_str().unwrap();
+            let is_listed = main.contains(&format!("mod {name};"))
+                || main.contains(&format!("#[path = \"{name}/"))
+                || manifest.contains(&format!("[[test]]\nname = \"{name}\"\n\n"));
+            assert!(
+                is_listed || !sources(&entry).iter().any(|file| has_test(file)),
+                "the tests in {} never run: add `mod {name};` to tests/main.rs",
+                entry.display()
+            );
+        }
+    }
+}
+
+#[test]
+fn targets_that_are_not_tested_have_no_tests() {
+    for (folder, manifest) in members() {
+        for table in manifest.split("\n[") {
+            let path = table.lines().find_map(|line| line.strip_prefix("path = "));
+            let root = folder.join(path.unwrap_or("src/lib.rs").trim_matches('"'));
+            let files = || sources(root.parent().unwrap()).into_iter();
+            let is_set = |setting| table.lines().any(|line| line == setting);
+            if is_set("test = false") {
+                let hidden = files().find(|file| has_test(file));
+                assert_eq!(hidden, None, "remove `test = false` from its target");
+            }
+            if is_set("doctest = false") {
+                let hidden = files().find(|file| has_doctest(file));
+                assert_eq!(hidden, None, "remove `doctest = false` from its library");
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! What the tests of every crate share. `.ci/tests` reads the marks that are printed here, and
+//! `docs/testing.md` describes the variables.
+
+#[cfg(test)]
+mod layout;
+
+use std::fs::{File, OpenOptions};
+use std::io::Write as _;
+
+/// Begins the message of a failure that only says that something did not happen in time. A busy
+/// machine can cause such a failure, so `.ci/tests` may repeat the test. It repeats no other.
+pub const NO_PROGRESS: &str = "NO PROGRESS";
+
+/// Begins the message of a failed safety check. Nothing repeats a test that has printed it.
+pub const SAFETY_VIOLATION: &str = "SAFETY VIOLATION";
+
+/// Like `assert!`, for a condition that must hold however slow the machine is.
+#[macro_export]
+macro_rules! assert_safe {
+    ($condition:expr, $($message:tt)+) => {
+        assert!($condition, "{}: {}", $crate::SAFETY_VIOLATION, format_args!($($message)+))
+    };
+}
+
+/// Reports that this test, or a part of it, cannot run here. Call it on the test's own thread.
+///
+/// # Panics
+/// If `QCTL_TESTS_NO_SKIP` is set, as it is when CI runs a test as root.
+#[track_caller]
+pub fn skip(reason: &str) {
+    assert!(
+        std::env::var_os("QCTL_TESTS_NO_SKIP").is_none(),
+        "QCTL_TESTS_NO_SKIP is set, but this test cannot run here: {reason}"
+    );
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("(unnamed)");
+    print_uncaptured(&format!("SKIPPED {test}: {reason}"));
+}
+
+/// Writes a line to standard error directly. The harness hides `eprintln!` if the test passes.
+///
+/// # Panics
+/// If standard error is closed.
+pub fn print_uncaptured(line: &str) {
+    // A single write keeps the lines of parallel tests apart.
+    std::io::stderr()
+        .write_all(format!("{line}\n").as_bytes())
+        .expect("standard error is writable");
+}
+
+/// Adds a line to the file that `QCTL_TESTS_REPEATS` names, from which CI counts repeats.
+///
+/// # Panics
+/// If that file cannot be written.
+pub fn record_repeat(description: &str) {
+    let Some(path) = std::env::var_os("QCTL_TESTS_REPEATS") else {
+        return;
+    };
+    let line = format!("{}\n", description.lines().next().unwrap_or_default());
+    let file = OpenOptions::new().create(true).append(true).open(path);
+    file.and_then(|mut file| file.write_all(line.as_bytes()))
+        .expect("QCTL_TESTS_REPEATS names a writable file");
+}
+
+/// The number in `QCTL_TESTS_SEED` if that is set, and otherwise `fixed`.
+///
+/// # Panics
+/// If the variable is not a number.
+#[must_use]
+pub fn seed_or(fixed: u64) -> u64 {
+    std::env::var("QCTL_TESTS_SEED").map_or(fixed, |seed| {
+        seed.parse().expect("QCTL_TESTS_SEED is a number")
+    })
+}
+
+/// Held by a test that mounts a device and expects it to be free after the unmount. A mount
+/// namespace that another test creates meanwhile would keep a copy of the mount.
+///
+/// # Panics
+/// If the lock cannot be taken.
+#[must_use]
+pub fn lock_for_mounting() -> File {
+    let file = mount_lock();
+    file.lock().expect("the source folder can be locked");
+    file
+}
+
+/// Held by a test while it has a mount namespace. Excludes only [`lock_for_mounting`].
+///
+/// # Panics
+/// If the lock cannot be taken.
+#[must_use]
+pub fn lock_for_mount_namespace() -> File {
+    let file = mount_lock();
+    file.lock_shared().expect("the source folder can be locked");
+    file
+}
+
+/// Every user can lock this crate's source folder, and that leaves no file behind.
+fn mount_lock() -> File {
+    File::open(env!("CARGO_MANIFEST_DIR")).expect("the source folder is readable")
+}
