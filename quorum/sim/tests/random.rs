@@ -62,6 +62,10 @@ const MENDED: &[(u64, &str)] = &[
         89_712_409_355_638,
         "after a power loss the generation reached its old number, and the owner did not read PTPL_A again",
     ),
+    (
+        10_013_885_384_804,
+        "the checker took an old key, which a late REGISTER had left on one path, for the holder's",
+    ),
 ];
 
 #[test]

@@ -302,12 +302,19 @@ impl World {
         self.key_holds(owner).then_some(owner)
     }
 
+    /// Whether the reservation is held by a nexus of this node, under the key of its term. A late
+    /// REGISTER can leave that key on one path while a retake holds the disk under a new key on
+    /// another; the old key then holds nothing, and the retake must remove it.
     fn key_holds(&self, index: usize) -> bool {
         let node = &self.nodes[index];
-        let has = |nexus: &Nexus| self.disk.key_of(*nexus) == node.key;
-        node.key.is_some()
-            && node.nexuses.iter().any(has)
-            && node.nexuses.iter().any(|nexus| self.disk.holds(*nexus))
+        let retakes = node.machine.as_ref().map(Arbitration::stage) == Some(Stage::Retaking);
+        let key = if retakes {
+            node.registered_as
+        } else {
+            node.key
+        };
+        let holds = |nexus: &Nexus| self.disk.holds(*nexus) && self.disk.key_of(*nexus) == key;
+        key.is_some() && node.nexuses.iter().any(holds)
     }
 
     fn check_key(&mut self, effect: &Effect, owner: usize) {
