@@ -189,6 +189,12 @@ impl Simulated {
         faults.map(|(_, count)| count).sum()
     }
 
+    /// How often each excuse of the checkers was used, including those that never were.
+    fn excuses(&self) -> BTreeMap<&'static str, u64> {
+        let excuses = cluster::excuses();
+        excuses.map(|what| (what, self.count(what))).collect()
+    }
+
     fn rare(&self) -> Vec<String> {
         cluster::transitions()
             .map(|what| (self.count(what), what))
@@ -229,6 +235,7 @@ impl Report for Simulated {
             "failovers": self.count("failover"),
             "faults": self.faults(),
             "counts": self.counts,
+            "excuses": self.excuses(),
             "rare_transitions": self.rare,
             "failure": self.failed.as_ref().map(|failed| json!({
                 "seed": failed.seed.to_string(),
@@ -247,8 +254,15 @@ impl Report for Simulated {
             self.summary()
         )?;
         writeln!(page, "{STRONG}what happened{STRONG:#}")?;
+        let excuses = self.excuses();
         for (what, count) in &self.counts {
-            writeln!(page, "  {what:<28} {count:>12}")?;
+            if !excuses.contains_key(what) {
+                writeln!(page, "  {what:<28} {count:>12}")?;
+            }
+        }
+        writeln!(page, "{STRONG}what the checkers excused{STRONG:#}")?;
+        for (what, count) in &excuses {
+            writeln!(page, "  {what:<52} {count:>8}")?;
         }
         for rare in &self.rare {
             writeln!(page, "{BAD}too seldom{BAD:#} {rare}")?;

@@ -22,6 +22,8 @@ pub(super) struct QuorumDisk {
     pub(super) silent: BTreeSet<u8>,
     /// The last record that a new holder has found in the epoch that was then claimed here. A later claim does not undo that.
     pub(super) had_unclaimed: Position,
+    /// The last records of the logs that were wiped here, each in the epoch that was claimed.
+    pub(super) had_before_wipes: Vec<Position>,
     /// Until then a request for a set of this disk alone may be under way.
     pub(super) wanted_alone_until: Instant,
 }
@@ -39,8 +41,16 @@ impl QuorumDisk {
             is_former: false,
             silent: BTreeSet::new(),
             had_unclaimed: Position::START,
+            had_before_wipes: Vec::new(),
             wanted_alone_until: Instant::ZERO,
         }
+    }
+
+    /// The last record of the log, unless a later epoch has claimed the disk.
+    pub(super) fn unclaimed_end(&self) -> Option<Position> {
+        let log = self.log.look()?;
+        let last = log.database.position();
+        (log.claimed <= last.epoch).then_some(last)
     }
 }
 

@@ -22,6 +22,7 @@
 //! instant when it wakes, and only a watchdog keeps it from that.
 
 use super::World;
+use super::checkers::Excuse;
 use super::first::{GROUPS, admission, node_name};
 use super::step::Step;
 use super::transitions::Standing;
@@ -229,7 +230,10 @@ impl World {
             if last == Position::START || world.quorum_disk_of(&left) != disk {
                 return;
             }
-            world.checkers.everywhere = world.checkers.everywhere.min(last);
+            if last < world.checkers.everywhere {
+                world.checkers.everywhere = last;
+                world.excuse(Excuse::ReadsGoBack);
+            }
             world.truth.lose(left);
         });
     }

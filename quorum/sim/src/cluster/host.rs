@@ -115,7 +115,6 @@ impl Host {
             ..Start::default()
         };
         self.custody = Custody::new(start).with_guards(guards);
-        self.checked = Position::START;
         self.slots.add(Slot::FIRST, self.seat.disk);
     }
 

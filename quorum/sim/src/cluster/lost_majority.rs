@@ -12,7 +12,7 @@
 //! then, and the operator repeats it.
 
 use super::World;
-use super::checkers::Checkers;
+use super::checkers::{Checkers, Excuse};
 use super::first::node_name;
 use super::host::Seat;
 use super::plan::{heal, settles};
@@ -66,7 +66,7 @@ pub(super) fn play(world: &mut World, rng: &mut Rng) {
     let stranded = stranded(world);
     if !stranded.is_empty() {
         for number in stranded {
-            world.count("operator: empties a stranded node");
+            world.excuse(Excuse::EmptiedAfterRecovery);
             world.kill(number);
             empty(world, number);
         }
@@ -203,7 +203,7 @@ fn recover(world: &mut World, rng: &mut Rng, nodes: &[u8]) {
     }
     let is_off = |number: &u8| is_node(world, *number) && !nodes.contains(number);
     let off: Vec<u8> = world.all().into_iter().filter(is_off).collect();
-    world.checkers.begin_anew(position, off.is_empty());
+    Checkers::begin_anew(world, position, off.is_empty());
     for number in off {
         empty(world, number);
         if let Some(disk) = world.disk_of(number) {

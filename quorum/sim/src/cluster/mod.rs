@@ -64,6 +64,7 @@ mod truth;
 mod world;
 mod writer;
 
+pub use checkers::excuses;
 pub use growth::{Cost, Growth};
 #[cfg(feature = "script")]
 pub use guests::GuestScript;

@@ -1,7 +1,7 @@
 //! What a seed means: a cluster, a time of faults, and a time in which everything heals.
 
 use super::World;
-use super::checkers::Checkers;
+use super::checkers::{Checkers, Excuse};
 use super::first::{GROUPS, node_name};
 use super::lost_majority;
 use super::people::PATIENCE;
@@ -15,7 +15,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::database::Value;
-use quorum_core::node::Guards;
+use quorum_core::node::{Guards, Node};
 use quorum_core::times::{ClusterTimes, Profile};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -145,15 +145,11 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
         }
         world.run(Duration::from_millis(rng.below(pause)));
     });
-    heal(&mut world);
-    if !world.is_broken() {
-        Checkers::finish(&mut world);
-    }
+    heal_and_check(&mut world);
     if hosts_disks(seed) && !world.is_broken() {
-        lose_a_machine(&mut world, &mut way);
-        heal(&mut world);
+        survive_a_machine(&mut world, &mut way);
     }
-    if (has_sets || hosts_disks(seed)) && !world.is_broken() && Checkers::is_well(&world) {
+    if (has_sets || hosts_disks(seed)) && !world.is_broken() {
         lost_majority::play(&mut world, &mut way);
     }
     Report::of(world)
@@ -204,6 +200,28 @@ fn world(rng: &mut Rng, guards: Guards) -> World {
     world
 }
 
+/// Ends all faults. It is a violation if the cluster does not recover.
+fn heal_and_check(world: &mut World) {
+    heal(world);
+    if !world.is_broken() {
+        Checkers::finish(world);
+    }
+}
+
+/// A cluster on hosted disks must recover before it loses a machine, and after that one is back.
+pub(super) fn survive_a_machine(world: &mut World, rng: &mut Rng) {
+    let all = world.all();
+    clear(world, &all);
+    world.run(world.times.lease);
+    heal_and_check(world);
+    if !world.is_broken() {
+        lose_a_machine(world, rng);
+    }
+    if !world.is_broken() {
+        heal_and_check(world);
+    }
+}
+
 /// Everything works again, and the operator sees to what the cluster leaves to people.
 pub(super) fn heal(world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
@@ -224,6 +242,13 @@ pub(super) fn heal(world: &mut World) {
                 Standing::Down | Standing::Seeking
             );
             if is_out && world.belongs(*number) {
+                let has_left = world.checkers.history.was_asked_to_leave(*number)
+                    && world.hosts[number].node.as_ref().is_none_or(Node::has_left);
+                world.excuse(if has_left {
+                    Excuse::RestartAfterLeaving
+                } else {
+                    Excuse::RestartWithoutOwner
+                });
                 world.end(*number);
                 world.join(*number);
             }
@@ -238,9 +263,6 @@ pub(super) fn heal(world: &mut World) {
 /// A healed cluster on hosted disks loses one machine for good. Where it has only two, that one is paused first.
 fn lose_a_machine(world: &mut World, rng: &mut Rng) {
     let all = world.all();
-    clear(world, &all);
-    world.run(world.times.lease);
-    heal(world);
     let takes_part = |number: &u8| {
         matches!(
             world.hosts[number].standing,
@@ -254,15 +276,17 @@ fn lose_a_machine(world: &mut World, rng: &mut Rng) {
     let nodes: Vec<u8> = nodes.collect();
     let witnesses = world.hosted.iter().flat_map(|hosted| &hosted.witnesses);
     let machines: Vec<u8> = nodes.iter().chain(witnesses).copied().collect();
-    if nodes.len() < 2 || !Checkers::is_well(world) {
-        return;
+    if nodes.len() < 2 {
+        return world.excuse(Excuse::SingleNode);
     }
     let lost = pick(rng, &machines);
     if machines.len() == 2 {
         let node = node_name(lost);
         world.ask_for(lost, Verb::PauseNode { node, keep: false });
         world.run(world.times.lease);
-        recovers(world);
+        if !recovers(world) {
+            return Checkers::finish(world);
+        }
     }
     let (Some(disk), Some(left)) = (
         world.disk_of(lost),

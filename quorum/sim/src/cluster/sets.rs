@@ -93,10 +93,12 @@ impl World {
 
     /// The disk has lost its file, and its server knows that.
     pub(super) fn wipe(&mut self, disk: usize) {
-        let silent = std::mem::take(&mut self.disks[disk].silent);
-        let wwid = self.disks[disk].wwid.clone();
-        self.disks[disk] = QuorumDisk::new(wwid, Port::empty(), self.all());
-        self.disks[disk].silent = silent;
+        let new = QuorumDisk::new(self.disks[disk].wwid.clone(), Port::empty(), self.all());
+        let old = std::mem::replace(&mut self.disks[disk], new);
+        let ends = old.unclaimed_end().into_iter().chain([old.had_unclaimed]);
+        let new = &mut self.disks[disk];
+        new.had_before_wipes = ends.chain(old.had_before_wipes).collect();
+        new.silent = old.silent;
     }
 
     /// Would some node take this disk for a new one, if it were wiped?

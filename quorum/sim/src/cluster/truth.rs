@@ -9,8 +9,6 @@ pub(super) struct Truth {
     requests: BTreeMap<RequestId, Position>,
     /// The disk has lost them, after it had acknowledged them.
     pub(super) lost: BTreeSet<Position>,
-    /// It has lost anything at all.
-    pub(super) has_lost: bool,
     /// What was given to disks of a set, whether it came to be done or not.
     proposed: BTreeMap<Position, Transaction>,
     /// Everything since somebody last read it; none where nobody does.
@@ -23,7 +21,6 @@ impl Truth {
             database,
             requests: BTreeMap::new(),
             lost: BTreeSet::new(),
-            has_lost: false,
             proposed: BTreeMap::new(),
             news: None,
         }
@@ -115,7 +112,6 @@ impl Truth {
     /// The disk has lost what was behind this.
     pub(super) fn lose(&mut self, log: Database) {
         let last = log.position();
-        self.has_lost |= last != self.database.position();
         let gone = self.requests.extract_if(.., |_, position| *position > last);
         self.lost.extend(gone.map(|(_, position)| position));
         self.database = log;

@@ -435,6 +435,7 @@ impl World {
         let host = self.host(number);
         host.life += 1;
         host.begin_at_its_disk(guards.disks);
+        host.checked = file.position();
         let origin = Origin {
             cluster: CLUSTER,
             me: NodeNumber(number),

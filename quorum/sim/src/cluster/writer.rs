@@ -70,6 +70,9 @@ impl World {
             "log read by a node that seeks"
         });
         let seen = self.disks[disk].log.look();
+        if let Some(seen) = &seen {
+            self.checkers.history.note_read(number, &seen.database);
+        }
         self.report(number, slot, Duration::ZERO, News::Seen(seen));
     }
 
@@ -95,8 +98,9 @@ impl World {
             moves = first.filter(|one| one.moves_to_disk().is_some()).cloned();
         }
         let log = self.admitting(disk, number);
-        let news = open.perform(job, true, false);
+        let news = open.perform(job.clone(), true, false);
         log.admit(false);
+        self.note_stored(&job, &news);
         if matches!(news.first(), Some(LogNews::Durable(_))) && !self.disks[disk].is_former {
             self.count("record landed unknown to its owner");
             // It is void once a later owner has claimed this log, although a disk that was given back takes the write.
@@ -194,6 +198,7 @@ impl World {
             Err(why) => return LogNews::Ended(why),
         };
         if let LogNews::Opened { state, .. } = &opened {
+            self.checkers.history.note_read(number, &state.database);
             let last = state.database.position();
             if !open.is_of_a_set {
                 self.has_read(disk, &state.database, &transactions);
@@ -231,6 +236,7 @@ impl World {
         let news = open.perform(job.clone(), is_proved, status == Some(Status::Owner));
         let is_of_a_set = open.is_of_a_set;
         one.writer.open.take_if(|open| open.log.has_ended());
+        self.note_stored(&job, &news);
         let counts = !is_of_a_set && !self.disks[disk].is_former;
         match (&job, news.first()) {
             (LogJob::Append(records), Some(LogNews::Durable(upto))) if counts => {
@@ -248,6 +254,14 @@ impl World {
             _ => {}
         }
         news
+    }
+
+    fn note_stored(&mut self, job: &LogJob, news: &[LogNews]) {
+        if let (LogJob::Append(records), Some(LogNews::Durable(upto))) = (job, news.first()) {
+            for record in records.iter().filter(|record| record.position() <= *upto) {
+                self.checkers.history.note_stored(record.transaction());
+            }
+        }
     }
 
     /// Every later owner has this record.

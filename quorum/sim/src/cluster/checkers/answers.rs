@@ -1,15 +1,19 @@
 //! What was told as done is in the log. That nothing is in it twice is seen when it is written.
 
-use super::Checkers;
+use super::{Checkers, Excuse};
 use crate::cluster::World;
 use quorum_core::ids::Position;
 use quorum_core::node::Answer;
 
 impl Checkers {
     /// The cluster begins anew with this copy. What only a node that is off had is lost, as the operator was warned.
-    pub(crate) fn begin_anew(&mut self, copy: Position, has_all: bool) {
-        self.everywhere = Position::START;
-        self.done.retain(|_, position| has_all || *position <= copy);
+    pub(crate) fn begin_anew(world: &mut World, copy: Position, has_all: bool) {
+        world.checkers.everywhere = Position::START;
+        let done = &mut world.checkers.done;
+        let given_up = done.extract_if(.., |_, position| !has_all && *position > copy);
+        for _ in 0..given_up.count() {
+            world.excuse(Excuse::LostByRecovery);
+        }
     }
 
     /// A request was answered.
@@ -35,7 +39,7 @@ pub(super) fn are_kept(world: &mut World) -> Option<String> {
                 "request {ticket} was done at {position}, and is lost"
             ));
         }
-        world.count("lost with the disk for good");
+        world.excuse(Excuse::LostByTheDisk);
     }
     None
 }

@@ -1,13 +1,19 @@
 //! Two copies at one position of one history are equal.
 
-use super::Checkers;
+use super::{Checkers, Excuse};
 use crate::cluster::World;
 
 pub(super) fn is_equal_at_its_position(world: &mut World, number: u8) -> Option<String> {
     let host = world.hosts.get_mut(&number)?;
     let database = host.node.as_ref()?.copy().database();
     let standing = database.standing();
-    if host.place == standing || host.is_wrong() {
+    if host.place == standing {
+        return None;
+    }
+    if host.is_wrong() {
+        if world.checkers.corrupted.insert((number, standing.position)) {
+            world.excuse(Excuse::CorruptedCopy);
+        }
         return None;
     }
     host.place = standing;

@@ -2,13 +2,19 @@
 
 mod answers;
 mod copies;
+mod excuses;
 mod groups;
+mod history;
 mod reads;
 mod recovery;
 mod rest;
 mod rights;
 mod sets;
+#[cfg(test)]
+mod tests;
 
+pub(super) use excuses::Excuse;
+pub use excuses::excuses;
 pub(super) use rights::Silence;
 
 use super::World;
@@ -30,6 +36,9 @@ pub struct Checkers {
     done: BTreeMap<u64, Position>,
     /// What each copy was at each position.
     digests: BTreeMap<(Position, u64), u64>,
+    /// The corrupted copies that were excused, by host and position.
+    corrupted: BTreeSet<(u8, Position)>,
+    pub(super) history: history::History,
     second: rest::Second,
 }
 

@@ -1,9 +1,10 @@
 //! Who contends for the disk, who suspects its owner, and who gives orders has a reason.
 
+use super::Excuse;
 use crate::cluster::World;
 use crate::cluster::first::{fingerprint, node_name};
 use quorum_core::Instant;
-use quorum_core::database::{Database, Effect, Transaction, Value, What};
+use quorum_core::database::{Effect, Transaction, Value, What};
 use quorum_core::ids::{DiskSince, Life, NodeNumber};
 use quorum_core::membership::{Body, Datagram, Says};
 use quorum_core::tenancy::custody::OWNER;
@@ -64,12 +65,10 @@ impl Silence {
 }
 
 /// A node suspects a silent owner.
-pub(super) fn is_suspicion_due(world: &World, number: u8, owner: u8) -> Option<String> {
+pub(super) fn is_suspicion_due(world: &mut World, number: u8, owner: u8) -> Option<String> {
     let silence = world.hosts[&number].silence;
-    let node = world.hosts[&number].node.as_ref();
-    let is_known = node.is_some_and(|node| node.name_of(NodeNumber(owner)).is_some());
-    if silence.from != owner || !is_known {
-        return None; // what it hears of a machine that is no node any more is nothing
+    if silence.from != owner {
+        return None;
     }
     let listened = world.now.saturating_since(silence.heard_at);
     let listened = listened.saturating_sub(silence.stood);
@@ -77,14 +76,22 @@ pub(super) fn is_suspicion_due(world: &World, number: u8, owner: u8) -> Option<S
     // Of the time in which it stood still a little counts, and its clock may be wrong.
     let least = times.suspicion() * 9 / 10;
     let least = least.saturating_sub(times.heartbeat + times.arbitration.lateness);
-    (listened < least).then(|| {
-        let ms = listened.as_millis();
-        format!("{number} suspects an owner that it has missed for {ms} ms")
-    })
+    if listened >= least {
+        return None;
+    }
+    // A node drops the datagrams of a machine that was removed, although they still arrive.
+    let node = world.hosts[&number].node.as_ref();
+    let drops_them = node.is_none_or(|node| node.name_of(NodeNumber(owner)).is_none());
+    let is_removed = world.checkers.history.was_removed(owner) && drops_them;
+    let ms = listened.as_millis();
+    world.unless_excused(
+        is_removed.then_some(Excuse::OwnerWasRemoved),
+        format!("{number} suspects an owner that it has missed for {ms} ms"),
+    )
 }
 
 /// A node begins to contend.
-pub(super) fn may_contend(world: &World, number: u8) -> Option<String> {
+pub(super) fn may_contend(world: &mut World, number: u8) -> Option<String> {
     let host = &world.hosts[&number];
     let since = world.now.saturating_since(host.started_at);
     let knows_nobody = host.silence.heard_at <= host.started_at;
@@ -92,24 +99,18 @@ pub(super) fn may_contend(world: &World, number: u8) -> Option<String> {
         let ms = since.as_millis();
         return Some(format!("{number} contends {ms} ms after its start"));
     }
-    let admitted = format!("nodes/{}/admitted", node_name(number));
-    let is_new = |database: &Database| database.get(&admitted).is_some();
-    // That all know it may stand in the log, and its owner has died before it heard that it does.
-    let is_new = is_new(&world.truth.database)
-        && !world.truth.has_lost
-        && world.voters().into_iter().all(|disk| {
-            let log = world.disks[disk].log.read();
-            log.is_none_or(|log| is_new(&log) || log.position() < world.truth.database.position())
-        });
-    // The node cannot know better when its copy names it as known to all. That record may stand on one disk of a set alone. Or the
-    // machine was evicted and admitted again, has no copy yet, and has read a log of its earlier life on a disk that lags. Every
-    // other property still has to hold.
-    let copy = host.node.as_ref()?.copy().database();
-    let own = copy.views().nodes.get(&node_name(number));
-    let seems_known = own.is_some_and(|own| own.admitted.is_none());
-    let at = copy.position();
-    (is_new && !seems_known)
-        .then(|| format!("{number} contends, and not all know it yet; its copy is at {at}"))
+    let nodes = &world.truth.database.views().nodes;
+    let admitted = nodes.get(&node_name(number))?.admitted?;
+    let history = &world.checkers.history;
+    let excuse = if history.was_declared_known(number, admitted) {
+        Some(Excuse::KnownOnOneDisk)
+    } else if history.has_read_earlier_membership(number, admitted) {
+        Some(Excuse::LogOfEarlierMembership)
+    } else {
+        None
+    };
+    let violation = format!("{number} contends, and not all know it yet; admitted at {admitted}");
+    world.unless_excused(excuse, violation)
 }
 
 /// The log takes a record.

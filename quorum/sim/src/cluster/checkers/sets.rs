@@ -1,6 +1,8 @@
 //! A set of quorum disks has one owner, nobody acts by what is not done, and a healed set is whole.
 
+use super::Excuse;
 use crate::cluster::World;
+use crate::cluster::disks::QuorumDisk;
 use quorum_core::ids::Position;
 use quorum_core::membership::Role;
 use quorum_core::views::DiskSet;
@@ -31,36 +33,47 @@ pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Optio
     let position = node.copy().position();
     let before = std::mem::replace(&mut host.checked, position);
     let is_member = matches!(node.role(now), Role::Member { .. });
-    // A single disk may have lost a record that the copy took before there was a set.
-    if !is_past_one_disk || position == before || before == Position::START && !is_member {
+    // A single disk may lose a record that a copy has.
+    if !is_past_one_disk || position == before {
         return None;
     }
-    // Its owner may have died before it heard that a majority has it.
-    let is_on_a_majority = |set: &DiskSet| {
+    if position == Position::START || world.truth.database.knows(position) {
+        return None;
+    }
+    let is_first = before == Position::START && !is_member;
+    let excuse = if is_first && world.checkers.history.has_read(number, position) {
+        Some(Excuse::FirstCopyFromOneDisk)
+    } else {
+        // The record itself decides which disks count for it.
+        let copy = world.hosts[&number].node.as_ref()?.views();
+        let set = copy.cluster.disks.as_ref();
+        set.and_then(|set| was_on_a_majority(world, set, position))
+    };
+    let violation = format!("the copy of {number} has {position}, which is not done");
+    world.unless_excused(excuse, violation)
+}
+
+/// The owner of a record may have died before it learned that a majority of the disks has it.
+fn was_on_a_majority(world: &World, set: &DiskSet, position: Position) -> Option<Excuse> {
+    let covers = |last: Position| last >= position && last.epoch == position.epoch;
+    let has = |disk: &QuorumDisk| disk.unclaimed_end().is_some_and(covers);
+    let had = |disk: &QuorumDisk| has(disk) || covers(disk.had_unclaimed);
+    let had_before_a_wipe =
+        |disk: &QuorumDisk| had(disk) || disk.had_before_wipes.iter().copied().any(covers);
+    let decides = |votes: &dyn Fn(&QuorumDisk) -> bool| {
         set.decides(|wwid| {
-            let Some(disk) = world.disk_named(wwid).map(|disk| &world.disks[disk]) else {
-                return false;
-            };
-            let covers = |has: Position| has >= position && has.epoch == position.epoch;
-            let has_it = disk.log.look().is_some_and(|log| {
-                let has = log.database.position();
-                // A disk that was wiped may have had it, and has no vote against it.
-                has == Position::START || covers(has) && log.claimed <= has.epoch
-            });
-            has_it || covers(disk.had_unclaimed)
+            world
+                .disk_named(wwid)
+                .is_some_and(|disk| votes(&world.disks[disk]))
         })
     };
-    let set = world.hosts[&number]
-        .node
-        .as_ref()?
-        .views()
-        .cluster
-        .disks
-        .as_ref();
-    let is_done = position == Position::START
-        || world.truth.database.knows(position)
-        || set.is_some_and(is_on_a_majority);
-    (!is_done).then(|| format!("the copy of {number} has {position}, which is not done"))
+    if decides(&has) {
+        Some(Excuse::OnAMajority)
+    } else if decides(&had) {
+        Some(Excuse::OnAMajorityBeforeAClaim)
+    } else {
+        decides(&had_before_a_wipe).then_some(Excuse::OnAMajorityBeforeAWipe)
+    }
 }
 
 /// When everything is healed, the set is the one that was wanted, and the owner writes to each of its disks.

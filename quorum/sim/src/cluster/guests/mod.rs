@@ -118,3 +118,35 @@ impl World {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Qemu, World};
+    use crate::clock::Clock;
+    use quorum_core::arbitration::Mode;
+    use quorum_core::times::{ClusterTimes, Profile};
+
+    /// What the checker reports when processes with these states of memory run, one on each host.
+    fn violations(memories: &[u64]) -> Vec<String> {
+        let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
+        let mut world = World::new(Mode::Persistent, times, &[Clock::default(); 2], 2, &[], 1);
+        world.guests.newest = 5;
+        for (number, &memory) in (1..).zip(memories) {
+            world.guests.site(number).qemu = Some(Qemu {
+                is_paused: false,
+                is_frozen: false,
+                is_incoming: false,
+                memory,
+            });
+        }
+        world.look_at_guest();
+        world.checkers.violations
+    }
+
+    #[test]
+    fn a_guest_that_runs_twice_or_from_old_memory_is_reported() {
+        assert!(violations(&[5]).is_empty());
+        assert!(violations(&[5, 5])[0].contains("runs on 1 and on 2"));
+        assert!(violations(&[4])[0].contains("from old memory"));
+    }
+}

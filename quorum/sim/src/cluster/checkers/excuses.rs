@@ -1,0 +1,113 @@
+//! The cases in which a checker accepts what would otherwise be a violation.
+//!
+//! An excuse rests on something that happened in the world, never only on a node's own state. Each
+//! use is counted, so the summary of a run shows how much the checkers let pass.
+
+use crate::cluster::World;
+
+/// A reason to accept what a checker has found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Excuse {
+    /// A new node contends. The record that all nodes know it reached a disk, but is not done.
+    KnownOnOneDisk,
+    /// A readmitted node contends. It has read a stale log from its earlier membership.
+    LogOfEarlierMembership,
+    /// A node suspects its owner early. It ignores that owner, which was removed from the cluster.
+    OwnerWasRemoved,
+    /// A node without a copy takes a record that is not done. It has read the record on a disk.
+    FirstCopyFromOneDisk,
+    /// A copy has a record that a majority of the disks has, but that no owner reported as done.
+    OnAMajority,
+    /// The same, but the majority needs a disk that a later epoch has claimed since.
+    OnAMajorityBeforeAClaim,
+    /// The same, but the majority needs a disk that was wiped since.
+    OnAMajorityBeforeAWipe,
+    /// A copy is not compared with the others, because the simulator has corrupted it.
+    CorruptedCopy,
+    /// An acknowledged change is gone, because the disk lost the write.
+    LostByTheDisk,
+    /// An acknowledged change may be gone, because the operator recovered without some nodes.
+    LostByRecovery,
+    /// Reads may go back, because the disk lost a record that had been applied everywhere.
+    ReadsGoBack,
+    /// A node that was asked to leave is restarted before the cluster must be healthy.
+    RestartAfterLeaving,
+    /// Another node without an owner is restarted before the cluster must be healthy.
+    RestartWithoutOwner,
+    /// A node that missed a recovery is emptied before the cluster must be healthy.
+    EmptiedAfterRecovery,
+    /// A cluster with hosted disks loses no machine at the end, because it has only one node.
+    SingleNode,
+}
+
+use Excuse::{
+    CorruptedCopy, EmptiedAfterRecovery, FirstCopyFromOneDisk, KnownOnOneDisk,
+    LogOfEarlierMembership, LostByRecovery, LostByTheDisk, OnAMajority, OnAMajorityBeforeAClaim,
+    OnAMajorityBeforeAWipe, OwnerWasRemoved, ReadsGoBack, RestartAfterLeaving, RestartWithoutOwner,
+    SingleNode,
+};
+
+impl Excuse {
+    const ALL: [Self; 15] = [
+        KnownOnOneDisk,
+        LogOfEarlierMembership,
+        OwnerWasRemoved,
+        FirstCopyFromOneDisk,
+        OnAMajority,
+        OnAMajorityBeforeAClaim,
+        OnAMajorityBeforeAWipe,
+        CorruptedCopy,
+        LostByTheDisk,
+        LostByRecovery,
+        ReadsGoBack,
+        RestartAfterLeaving,
+        RestartWithoutOwner,
+        EmptiedAfterRecovery,
+        SingleNode,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            KnownOnOneDisk => "new node contends by a record that is not done",
+            LogOfEarlierMembership => "new node contends by a log of its earlier membership",
+            OwnerWasRemoved => "removed owner is suspected early",
+            FirstCopyFromOneDisk => "first copy comes from one disk",
+            OnAMajority => "unreported record is on a majority",
+            OnAMajorityBeforeAClaim => "unreported record was on a majority before a claim",
+            OnAMajorityBeforeAWipe => "unreported record was on a majority before a wipe",
+            CorruptedCopy => "corrupted copy is not compared",
+            LostByTheDisk => "change is lost by the disk",
+            LostByRecovery => "change is given up by a recovery",
+            ReadsGoBack => "reads go back after lost writes",
+            RestartAfterLeaving => "node that left is restarted to heal",
+            RestartWithoutOwner => "node without an owner is restarted to heal",
+            EmptiedAfterRecovery => "node that missed a recovery is emptied to heal",
+            SingleNode => "single node with hosted disks loses no machine",
+        }
+    }
+}
+
+/// The names under which [`Report::counts`](crate::cluster::Report::counts) has the cases that a
+/// checker excused.
+pub fn excuses() -> impl Iterator<Item = &'static str> {
+    Excuse::ALL.into_iter().map(Excuse::name)
+}
+
+impl World {
+    pub(crate) fn excuse(&mut self, excuse: Excuse) {
+        self.count(excuse.name());
+    }
+
+    /// Returns the violation, unless there is an excuse to count instead.
+    pub(super) fn unless_excused(
+        &mut self,
+        excuse: Option<Excuse>,
+        violation: String,
+    ) -> Option<String> {
+        let Some(excuse) = excuse else {
+            return Some(violation);
+        };
+        self.excuse(excuse);
+        None
+    }
+}

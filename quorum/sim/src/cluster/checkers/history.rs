@@ -1,0 +1,77 @@
+//! What the disks really stored and returned, whether or not it became part of the cluster's log.
+//!
+//! A node may act on a record that a disk later lost, or that only a minority of the disks has.
+//! The checkers look here to see whether there was such a record.
+
+use crate::cluster::first::node_name;
+use quorum_core::database::{Database, Effect, Transaction};
+use quorum_core::ids::Position;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(crate) struct History {
+    /// For each key below `nodes/`, the latest stored record that deleted it.
+    deleted: BTreeMap<String, Position>,
+    /// The keys below `nodes/` that a stored record has set.
+    set: BTreeSet<String>,
+    /// The last positions of the logs that each host has read.
+    read: BTreeSet<(u8, Position)>,
+    /// For each host, the last positions of those logs that named it as a node known to all.
+    read_as_known: BTreeSet<(u8, Position)>,
+}
+
+fn key_of(number: u8, field: &str) -> String {
+    format!("nodes/{}/{field}", node_name(number))
+}
+
+impl History {
+    /// A disk has stored this record.
+    pub(crate) fn note_stored(&mut self, transaction: &Transaction) {
+        for effect in transaction.effects() {
+            match effect {
+                Effect::Set(key, _) if key.as_str().starts_with("nodes/") => {
+                    self.set.insert(key.to_string());
+                }
+                Effect::Delete(key) if key.as_str().starts_with("nodes/") => {
+                    let latest = self.deleted.entry(key.to_string()).or_default();
+                    *latest = transaction.position.max(*latest);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// A disk has returned this log to a host.
+    pub(crate) fn note_read(&mut self, number: u8, log: &Database) {
+        self.read.insert((number, log.position()));
+        let has = |field| log.get(&key_of(number, field)).is_some();
+        if has("number") && !has("admitted") {
+            self.read_as_known.insert((number, log.position()));
+        }
+    }
+
+    pub(super) fn has_read(&self, number: u8, last: Position) -> bool {
+        self.read.contains(&(number, last))
+    }
+
+    /// Whether a record after this admission has declared the node known to all.
+    pub(super) fn was_declared_known(&self, number: u8, admitted: Position) -> bool {
+        let declared = self.deleted.get(&key_of(number, "admitted"));
+        declared.is_some_and(|at| *at > admitted)
+    }
+
+    /// Whether the host has read a log from before this admission in which it was known to all.
+    pub(super) fn has_read_earlier_membership(&self, number: u8, admitted: Position) -> bool {
+        let earlier = (number, Position::START)..(number, admitted);
+        self.read_as_known.range(earlier).next().is_some()
+    }
+
+    pub(super) fn was_removed(&self, number: u8) -> bool {
+        let node = format!("nodes/{}", node_name(number));
+        self.deleted.contains_key(&node) || self.deleted.contains_key(&key_of(number, "number"))
+    }
+
+    pub(crate) fn was_asked_to_leave(&self, number: u8) -> bool {
+        self.set.contains(&key_of(number, "leaving"))
+    }
+}

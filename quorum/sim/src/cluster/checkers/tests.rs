@@ -1,0 +1,294 @@
+//! Each checker reports a violation in a healthy cluster that was sabotaged for it.
+
+use super::{Checkers, Excuse, rights, sets};
+use crate::clock::Clock;
+use crate::cluster::World;
+use crate::cluster::first::{GROUPS, admission, node_name};
+use crate::cluster::plan::{recovers, survive_a_machine};
+use crate::cluster::step::Step;
+use crate::cluster::transitions::Standing;
+use crate::rng::Rng;
+use quorum_core::arbitration::Mode;
+use quorum_core::database::{Database, Effect, Key, Transaction, Value, What};
+use quorum_core::ids::{NodeNumber, Position};
+use quorum_core::resource::Order;
+use quorum_core::times::{ClusterTimes, Profile};
+use quorum_core::update::Copy;
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Three nodes that have not started, and a fourth machine outside the cluster.
+fn stopped() -> World {
+    let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
+    let clocks = [Clock::default(); 4];
+    World::new(Mode::Persistent, times, &clocks, 3, &GROUPS, 1)
+}
+
+fn started(mut world: World) -> World {
+    (1..=3).for_each(|number| world.start_again(number));
+    assert!(recovers(&mut world), "{:?}", world.checkers.violations);
+    world
+}
+
+fn healthy() -> World {
+    started(stopped())
+}
+
+fn with_three_disks() -> World {
+    let mut world = healthy();
+    let wish = world.wish(&["wwid-1", "wwid-2", "wwid-3"], &[]);
+    world.ask_for(1, wish);
+    assert!(recovers(&mut world) && world.voters().len() == 3);
+    world
+}
+
+fn owner_and_member(world: &World) -> (u8, u8) {
+    let owner = world.owner().unwrap();
+    (owner, owner % 3 + 1)
+}
+
+#[track_caller]
+fn assert_reports(world: &World, text: &str) {
+    let violations = &world.checkers.violations;
+    let first = violations.first();
+    assert!(
+        first.is_some_and(|one| one.contains(text)),
+        "{violations:?}"
+    );
+}
+
+fn excused(world: &World, excuse: Excuse) -> u64 {
+    world.counts.get(excuse.name()).copied().unwrap_or(0)
+}
+
+fn key(text: &str) -> Key {
+    Key::of(&text.split('/').collect::<Vec<_>>()).unwrap()
+}
+
+/// A record that follows this database, and that no owner has written.
+fn record_after(database: &Database, effect: Effect) -> Transaction {
+    let previous = database.position();
+    let place = previous.place + 1;
+    Transaction {
+        cluster: crate::cluster::first::CLUSTER,
+        position: Position { place, ..previous },
+        previous,
+        at_ms: 0,
+        owner: NodeNumber(1),
+        who: "test".into(),
+        reason: String::new(),
+        request: None,
+        what: What::Change(vec![effect]),
+    }
+}
+
+fn set_value(value: i64) -> Effect {
+    Effect::Set(key("apps/x"), Value::Number(value))
+}
+
+fn followed_by(database: &Database, effect: Effect) -> Database {
+    let mut next = database.clone();
+    next.follow(&record_after(database, effect)).unwrap();
+    next
+}
+
+#[test]
+fn a_healthy_cluster_needs_no_excuse() {
+    let mut world = with_three_disks();
+    Checkers::finish(&mut world);
+    assert_eq!(world.checkers.violations, [""; 0]);
+    assert!(super::excuses().all(|name| !world.counts.contains_key(name)));
+}
+
+#[test]
+fn a_group_on_two_nodes_is_reported() {
+    let mut world = healthy();
+    let runs = |number: &u8| world.hosts[number].monitors.runs("web");
+    let first = (1..=3).find(runs).unwrap();
+    let mut units = world.hosts[&first].monitors.at_work().into_iter();
+    let (unit, spec) = units.find(|(unit, _)| unit.group == "web").unwrap();
+    world.order_monitors(first % 3 + 1, Order::Start(unit, Box::new(spec)));
+    world.run(SECOND);
+    assert_reports(&world, "web runs on");
+}
+
+#[test]
+fn a_lost_change_is_reported_unless_the_disk_lost_it() {
+    for is_lost_by_the_disk in [false, true] {
+        let mut world = healthy();
+        let before = world.truth.database.clone();
+        world.ask(1);
+        world.run(SECOND);
+        if is_lost_by_the_disk {
+            world.truth.lose(before);
+        } else {
+            world.truth.database = before;
+        }
+        let found = super::answers::are_kept(&mut world);
+        assert_eq!(found.is_none(), is_lost_by_the_disk, "{found:?}");
+        let count = excused(&world, Excuse::LostByTheDisk);
+        assert_eq!(count, u64::from(is_lost_by_the_disk));
+    }
+}
+
+#[test]
+fn different_copies_at_one_position_are_reported() {
+    let mut world = stopped();
+    for number in [1, 2] {
+        let copy = followed_by(&world.truth.database, set_value(number.into()));
+        world.start(number, Copy::new(copy));
+    }
+    assert_reports(&world, "2 has another copy");
+}
+
+#[test]
+fn a_read_older_than_everywhere_is_reported() {
+    let mut world = healthy();
+    world.checkers.everywhere = record_after(&world.truth.database, set_value(1)).position;
+    Checkers::look_at_all(&mut world);
+    assert_reports(&world, "answers from");
+}
+
+#[test]
+fn a_cluster_that_never_rests_is_reported() {
+    let mut world = healthy();
+    for _ in 0..100_000 {
+        world.later(Duration::ZERO, Step::Resume(1));
+    }
+    world.run(SECOND);
+    assert_reports(&world, "does not come to rest");
+}
+
+#[test]
+fn a_cluster_without_an_owner_is_reported_as_not_healed() {
+    let mut world = healthy();
+    world.silent.extend(1..=3);
+    world.run(SECOND * 10);
+    Checkers::finish(&mut world);
+    assert_reports(&world, "after everything was healed");
+}
+
+#[test]
+fn a_hosted_cluster_that_does_not_heal_is_reported() {
+    let mut world = stopped();
+    world.host_disks();
+    let mut world = started(world);
+    for number in 1..=3 {
+        let monitors = &mut world.host(number).monitors;
+        monitors.broken.insert("web".into(), "sabotage".into());
+        let failures: Vec<_> = std::iter::from_fn(|| monitors.fail(0)).collect();
+        world.monitors_say(number, failures);
+    }
+    survive_a_machine(&mut world, &mut Rng(1));
+    assert_reports(&world, "web runs nowhere");
+}
+
+#[test]
+fn an_early_suspicion_is_reported() {
+    let mut world = healthy();
+    let (owner, member) = owner_and_member(&world);
+    Checkers::look_at_suspicion(&mut world, member, owner);
+    assert_reports(&world, "suspects an owner");
+}
+
+#[test]
+fn contending_during_discovery_is_reported() {
+    let mut world = stopped();
+    world.start_again(1);
+    Checkers::look_at_contender(&mut world, 1);
+    assert_reports(&world, "after its start");
+}
+
+#[test]
+fn a_new_contender_is_reported_whatever_its_own_copy_says() {
+    let mut world = healthy();
+    // A node that is off keeps the fourth machine from becoming known to all.
+    let (owner, member) = owner_and_member(&world);
+    world.kill(member);
+    world.ask_for(owner, admission(4));
+    world.run(SECOND / 10);
+    let admitted = Effect::Delete(key(&format!("nodes/{}/admitted", node_name(4))));
+    let declaration = record_after(&world.truth.database, admitted.clone());
+    world.start(4, Copy::new(followed_by(&world.truth.database, admitted)));
+    world.now = world.now + world.times.discovery;
+    let found = rights::may_contend(&mut world, 4).unwrap();
+    assert!(found.contains("not all know it yet"), "{found}");
+
+    world.checkers.history.note_stored(&declaration);
+    assert_eq!(rights::may_contend(&mut world, 4), None);
+    assert_eq!(excused(&world, Excuse::KnownOnOneDisk), 1);
+}
+
+#[test]
+fn orders_of_a_replaced_machine_are_reported() {
+    let mut world = healthy();
+    let other = Effect::Set(key("nodes/a/fingerprint"), Value::Text("ff".repeat(32)));
+    world.truth.database = followed_by(&world.truth.database, other);
+    let order = record_after(&world.truth.database, set_value(1));
+    Checkers::look_at_order(&mut world, &order);
+    assert_reports(&world, "1 gives orders, and is no node any more");
+}
+
+#[test]
+fn two_owners_of_a_set_are_reported() {
+    let mut world = with_three_disks();
+    let (owner, member) = owner_and_member(&world);
+    std::mem::swap(world.host(member), with_three_disks().host(owner));
+    Checkers::look_at(&mut world, member);
+    assert_reports(&world, "both give orders");
+}
+
+#[test]
+fn a_record_that_no_disk_ever_had_is_reported_although_the_disks_are_empty() {
+    let mut world = with_three_disks();
+    let before = world.truth.database.position();
+    world.start(
+        4,
+        Copy::new(followed_by(&world.truth.database, set_value(1))),
+    );
+    (0..3).for_each(|disk| world.wipe(disk));
+    for checked in [before, Position::START] {
+        world.host(4).checked = checked;
+        let found = sets::copy_has_only_what_is_done(&mut world, 4).unwrap();
+        assert!(found.contains("which is not done"), "{found}");
+    }
+}
+
+#[test]
+fn a_record_that_wiped_disks_really_had_is_excused() {
+    let mut world = with_three_disks();
+    let before = world.truth.database.clone();
+    world.ask(1);
+    world.run(SECOND);
+    (0..2).for_each(|disk| world.wipe(disk));
+    world.host(1).checked = before.position();
+    world.truth.database = before;
+    assert_eq!(sets::copy_has_only_what_is_done(&mut world, 1), None);
+    assert_eq!(excused(&world, Excuse::OnAMajorityBeforeAWipe), 1);
+}
+
+#[test]
+fn a_disk_that_lags_after_healing_is_reported() {
+    let mut world = with_three_disks();
+    world.wipe(2);
+    Checkers::finish(&mut world);
+    assert_reports(&world, "wwid-3 lacks");
+}
+
+#[test]
+fn a_log_with_two_orders_is_reported() {
+    let mut world = healthy();
+    let records = [1, 2].map(|value| record_after(&world.truth.database, set_value(value)));
+    records.iter().for_each(|record| world.is_done(record));
+    assert_reports(&world, "the log has two orders");
+}
+
+#[test]
+fn an_impossible_change_of_role_is_reported() {
+    let mut world = healthy();
+    let (_, member) = owner_and_member(&world);
+    world.host(member).standing = Standing::Owner;
+    world.note_transition(member);
+    assert_reports(&world, "cannot go from Owner to Member");
+}
