@@ -24,7 +24,7 @@
 //! | [`program`] | a command to run, looked for before anything is changed |
 //! | [`text_file`] | a text file as editors save it |
 //! | [`audit`] | one event for every change |
-//! | [`schema`], [`manual`] | what `qctl` says about itself |
+//! | [`schema`], [`manual`], [`version`] | what `qctl` says about itself |
 
 mod arbitrate;
 mod args;
@@ -51,6 +51,7 @@ mod schema;
 mod sim;
 mod target;
 mod text_file;
+mod version;
 mod words;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -148,6 +149,8 @@ enum Command {
     Sim(Box<sim::Args>),
     #[command(flatten)]
     Hidden(keeper::Role),
+    /// Print the version, the commit and the protocol level
+    Version(version::Args),
     /// Print a JSON schema of this program's output
     Schema(schema::Args),
     /// Print completions for a shell
@@ -184,6 +187,7 @@ impl Command {
             Self::Target(args) => args.run(context),
             Self::Sim(args) => args.run(context),
             Self::Hidden(role) => role.run(),
+            Self::Version(args) => args.run(context),
             Self::Schema(args) => args.run(context),
             Self::Completions(args) => args.run(context),
             Self::Man(args) => args.run(context),
@@ -203,6 +207,9 @@ fn main() -> ExitCode {
     let arguments = pacemaker::of_link(std::env::args_os().collect());
     if let Some(role) = keeper::Role::of(&arguments) {
         return Output::new(false, output::Colour::Auto).end(role.run());
+    }
+    if let Some(commit) = version::COMMIT {
+        quorum::service::version::set_commit(commit);
     }
     let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,

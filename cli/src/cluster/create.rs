@@ -19,6 +19,7 @@ use quorum::service::hosted::DiskName;
 use quorum::service::node::{Seat, Status, is_out};
 use quorum::service::requests::NewDisk;
 use quorum_core::arbitration::Mode;
+use quorum_core::level::Level;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -47,6 +48,9 @@ pub(super) struct Args {
     /// The protocol of arbitration: pr, or scsi2 for a disk without persistent reservations
     #[arg(long, default_value = "pr", value_parser = crate::args::mode)]
     mode: Mode,
+    /// Start at this protocol level instead of the newest, so that an older qctl can join
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(Level::NEWEST.number())))]
+    level: Option<u32>,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -164,7 +168,8 @@ impl Args {
         };
         let places = self.host.places();
         let founding = Founding::new(&places, &self.name, self.mode, self.profile.0, node);
-        let founding = founding.map_err(failed)?;
+        let level = self.level.map_or(Level::NEWEST, Level::new);
+        let founding = founding.map_err(failed)?.at_level(level);
         let label = founding.label();
         let mut logs = Vec::new();
         if self.disks.is_empty() {

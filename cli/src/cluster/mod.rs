@@ -13,6 +13,7 @@
 //! | [`start`], [`figures`] | the service as a process, and its metrics |
 //! | [`shutdown`], [`units`] | the end of a machine's groups when it shuts down, and the units of systemd for that |
 //! | [`address`] | where the cluster itself is reached |
+//! | [`upgrade`] | the cluster's protocol level, and mixed versions |
 //! | [`check`] | what needs attention before a node fails |
 //! | [`change`] | what every change may say, and how its outcome is told |
 //! | [`apply`], [`dry_run`] | the configuration as a file, and the plan of a change |
@@ -76,6 +77,7 @@ mod start;
 pub(crate) mod status;
 mod times;
 mod units;
+mod upgrade;
 mod watch;
 pub(crate) mod why;
 pub(crate) mod witness;
@@ -126,6 +128,8 @@ enum Verb {
     Hold(hold::Args),
     /// End the hold early
     Unhold(Whole),
+    /// Raise the cluster's protocol level, once every machine runs the new qctl
+    Upgrade(upgrade::Args),
     /// Write one file for support: versions, configuration, events and timings of all nodes
     Report(report::Args),
     /// End the cluster on every node, and release its quorum disk (dangerous)
@@ -152,6 +156,7 @@ impl Args {
             Verb::Check(args) => args.run(context),
             Verb::Start(args) => args.run(context),
             Verb::Stop(args) => args.change.make(context, &StopCluster {}),
+            Verb::Upgrade(args) => args.run(context),
             Verb::Report(args) => args.run(context),
             Verb::Destroy(args) => args.run(context),
             Verb::Hold(args) => args.run(context),

@@ -3,6 +3,7 @@
 use super::change::Change;
 use super::host::Host;
 use super::listen::address;
+use super::upgrade::WithVersions;
 use super::{shutdown, status};
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -122,7 +123,9 @@ impl Args {
         match self.verb {
             Verb::List(host) => {
                 let nodes = host.status()?.nodes;
-                context.output.report(&status::Nodes(nodes))?;
+                context
+                    .output
+                    .report(&WithVersions::new(status::Nodes(nodes), &host))?;
                 Ok(Exit::Done)
             }
             Verb::Show(One { node, host }) => {

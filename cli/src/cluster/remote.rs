@@ -20,6 +20,7 @@ const FORWARDED: &[&[&str]] = &[
     &["cluster", "report"],
     &["cluster", "stop"],
     &["cluster", "unhold"],
+    &["cluster", "upgrade"],
     &["config"],
     &["events"],
     &["group"],

@@ -4,6 +4,7 @@ use super::advice::{headline, next_steps};
 use super::copies::GroupCopies;
 use super::host::Host;
 use super::printed::{Printed, failures};
+use super::upgrade::WithVersions;
 use super::witness::Noted;
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -66,10 +67,11 @@ impl Args {
         }
     }
 
-    fn noted(&self, status: Status, printed: Printed) -> Noted<Page> {
+    fn noted(&self, status: Status, printed: Printed) -> impl Report {
         let disk = status.disk.name.clone();
         let copies = GroupCopies::of(&self.host, &status.groups);
-        Noted::new(Page(status, printed, copies), &self.host, &disk)
+        let page = Noted::new(Page(status, printed, copies), &self.host, &disk);
+        WithVersions::new(page, &self.host)
     }
 }
 

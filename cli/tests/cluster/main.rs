@@ -40,6 +40,7 @@ mod schema;
 mod ssh;
 mod troubleshooting;
 mod typed;
+mod upgrading;
 mod virtual_server;
 mod watching;
 mod witness;

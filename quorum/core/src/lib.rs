@@ -20,6 +20,7 @@ pub mod database;
 mod guards;
 pub mod ids;
 mod instant;
+pub mod level;
 mod machine;
 pub mod membership;
 pub mod migration;

@@ -97,6 +97,9 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
             until_ms: words.at(2)?.parse().map_err(|_| "until when?")?,
         },
         ("cluster", "unhold") => Verb::UnholdCluster,
+        ("cluster", "upgrade") => Verb::RaiseLevel {
+            level: quorum_core::level::Level::NEWEST,
+        },
         ("disk", "want") => Verb::WantDisk {
             disk: DiskPlace::new(name()?, format!("/dev/{}", name()?), Some((4096, 8192))),
         },

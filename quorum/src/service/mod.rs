@@ -13,6 +13,7 @@
 //! | `console` | the page for a browser, and the loopback server of `qctl console` |
 //! | `configuration` | the configuration as a file, and the plan of a change |
 //! | `store` | this node's own copy of the database |
+//! | `version` | the version, commit and protocol level that this program reports |
 //! | `events` | the journal of what has happened |
 //!
 //! Every part has threads of its own and plain functions and callbacks at its edge. None of them waits for another.
@@ -50,3 +51,5 @@ pub mod requests;
 mod runtime;
 #[cfg(feature = "cluster")]
 pub mod store;
+#[cfg(feature = "cluster")]
+pub mod version;

@@ -50,6 +50,7 @@ impl<'a> Judge<'a> {
             Verb::MoveToDisk { wwid, since } => self.move_to_disk(wwid, *since),
             Verb::HoldCluster { until_ms } => Ok(self.hold_cluster(Some(*until_ms))),
             Verb::UnholdCluster => Ok(self.hold_cluster(None)),
+            Verb::RaiseLevel { level } => self.raise_level(*level),
             Verb::AdmitNode {
                 node,
                 fingerprint,

@@ -18,6 +18,7 @@ mod disk_set;
 mod groups;
 mod guests;
 mod judge;
+mod level;
 mod moves;
 mod nodes;
 mod problems;

@@ -4,6 +4,7 @@ use super::judge::{Judge, Judged, apply, names, new_name, refuse};
 use super::moves::of;
 use super::{Setting, code};
 use crate::ids::NodeNumber;
+use crate::level::Level;
 use crate::views::{Edit, Group, Named, fields_of, key};
 
 impl Judge<'_> {
@@ -34,7 +35,7 @@ impl Judge<'_> {
     }
 
     /// A value that a command of its own sets, held to its field.
-    fn typed(&self, edit: &mut Edit<'_>, names: &[&str], value: &str) -> Judged<()> {
+    pub(super) fn typed(&self, edit: &mut Edit<'_>, names: &[&str], value: &str) -> Judged<()> {
         let key = key(names);
         let field = crate::views::form_of(key.as_str()).expect("only known keys are set");
         let value = field.form.parse(value);
@@ -54,7 +55,8 @@ impl Judge<'_> {
     ) -> Judged<()> {
         new_name("node", node)?;
         edit.set(key(&["nodes", node, "number"]), i64::from(number.0));
-        self.typed(edit, &["nodes", node, "fingerprint"], fingerprint)?;
+        let level = Level::new(self.views().cluster.level);
+        self.write_fingerprint(edit, level, node, fingerprint)?;
         self.typed(edit, &["nodes", node, "addresses"], &addresses.join(","))
     }
 

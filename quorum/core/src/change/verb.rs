@@ -3,6 +3,7 @@
 use super::Revision;
 use crate::database::Value;
 use crate::ids::Position;
+use crate::level::Level;
 use crate::views::DiskPlace;
 use minicbor::{Decode, Encode};
 
@@ -84,6 +85,13 @@ pub enum Verb {
     /// The cluster looks after its groups again.
     #[n(9)]
     UnholdCluster,
+    /// Raises the cluster's protocol level. The owner refuses unless every node reports that level.
+    #[n(100)]
+    RaiseLevel {
+        /// The new level.
+        #[n(0)]
+        level: Level,
+    },
 
     /// A machine that was invited becomes a node.
     #[n(10)]

@@ -3,6 +3,7 @@
 //! Each message stands alone, may be lost, and may come late or twice. None is longer than [`Datagram::BYTES_MAX`].
 
 use crate::ids::{ClusterId, DiskSince, Epoch, Life, NodeNumber, Position};
+use crate::level::Level;
 use crate::wire;
 use minicbor::{Decode, Encode};
 use std::time::Duration;
@@ -196,11 +197,27 @@ impl Datagram {
         bytes
     }
 
+    /// The same bytes, followed by the sender's level. Programs of level 1 ignore that suffix.
+    #[must_use]
+    pub fn to_bytes_with_level(&self, level: Level) -> Vec<u8> {
+        let mut bytes = self.to_bytes();
+        wire::append(&mut bytes, &level);
+        bytes
+    }
+
     /// The message in these bytes.
     ///
     /// # Errors
     /// What is wrong with them.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Misread> {
+        Self::from_bytes_with_level(bytes).map(|(datagram, _)| datagram)
+    }
+
+    /// The message in these bytes and its sender's level, which is 1 without a readable suffix.
+    ///
+    /// # Errors
+    /// What is wrong with them.
+    pub fn from_bytes_with_level(bytes: &[u8]) -> Result<(Self, Level), Misread> {
         if bytes.len() > Self::BYTES_MAX {
             return Err(Misread::TooLong);
         }
@@ -210,12 +227,12 @@ impl Datagram {
         if *version != VERSION {
             return Err(Misread::Version(*version));
         }
-        let datagram: Self =
-            minicbor::decode(rest).map_err(|why| Misread::Form(why.to_string()))?;
+        let mut decoder = minicbor::Decoder::new(rest);
+        let datagram: Self = (decoder.decode()).map_err(|why| Misread::Form(why.to_string()))?;
         if datagram.highest_epoch() > EPOCH_MAX {
             return Err(Misread::Epoch);
         }
-        Ok(datagram)
+        Ok((datagram, decoder.u32().map_or(Level::ONE, Level::new)))
     }
 
     /// The highest epoch anywhere in it.
@@ -270,6 +287,16 @@ mod tests {
             bytes.len()
         );
         assert_eq!(Datagram::from_bytes(&bytes), Ok(longest()));
+    }
+
+    #[test]
+    fn the_level_is_a_suffix_that_defaults_to_one() {
+        let (plain, seven) = (longest().to_bytes(), Level::new(7));
+        let with_level = longest().to_bytes_with_level(seven);
+        assert!(with_level.starts_with(&plain));
+        let read = Datagram::from_bytes_with_level;
+        assert_eq!(read(&with_level), Ok((longest(), seven)));
+        assert_eq!(read(&plain), Ok((longest(), Level::ONE)));
     }
 
     #[test]

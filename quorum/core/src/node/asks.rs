@@ -204,6 +204,8 @@ impl Node {
         let groups = groups.unwrap_or_default();
         let seen = concerns_cluster.then(|| self.seen_of(now.at, Some(&groups)));
         let seen = seen.unwrap_or_default();
+        let verb = change.as_ref().ok().map(|change| &change.verb);
+        let objection = verb.and_then(|verb| self.objection_to_level(verb));
         let caller = self.asks.caller(whom);
         let Some(ordering) = self.local_copy.ordering() else {
             let why = String::from("this node is not the owner");
@@ -223,7 +225,7 @@ impl Node {
                 code: crate::change::code::USAGE,
                 text: why.to_string(),
             })?;
-            change.judge(newest, &seen, position)
+            objection.map_or_else(|| change.judge(newest, &seen, position), Err)
         });
         if concerns_cluster {
             self.plan_at = now.at;

@@ -5,6 +5,7 @@ use super::message::Message;
 use super::{Event, Node, Now, Output, ViewsAt, named};
 use crate::Instant;
 use crate::ids::NodeNumber;
+use crate::level::Level;
 use crate::membership::{NodeStanding, Role};
 use crate::update::Parcel;
 use std::collections::BTreeMap;
@@ -50,6 +51,8 @@ impl Node {
             .map(|node| (node.number, named::standing(node)))
             .collect();
         let own = views.own(self.me, &self.fingerprint);
+        // A program below the cluster's level does not know its rules, and counts as evicted.
+        let own = own.filter(|_| Level::new(views.cluster.level) <= Level::NEWEST);
         if own.is_none()
             && let Some(standing) = nodes.get_mut(&self.me)
         {

@@ -22,6 +22,7 @@ mod disk_set;
 mod finding;
 mod following;
 mod guards;
+mod levels;
 mod local_copy;
 mod memory;
 mod message;
@@ -44,6 +45,7 @@ pub use state::{Interface, NodeState};
 
 use crate::Instant;
 use crate::ids::{ClusterId, Epoch, Life, NodeNumber, Position};
+use crate::level::Level;
 use crate::membership::{self, Datagram, Lease, Membership, NodeStanding, Role};
 use crate::placement::Clock;
 use crate::resource::{Found, News, Runner};
@@ -120,6 +122,8 @@ pub struct Node {
     state_number: u64,
     asks: Asks,
     links: BTreeSet<NodeNumber>,
+    /// The level in the latest datagram of each other node.
+    levels: BTreeMap<NodeNumber, Level>,
     /// This owner has been told where this node's copy stands, over the connection that lasts and in this epoch of its.
     reported_to: Option<(NodeNumber, Epoch)>,
     /// What the node knows of its term as the owner.
@@ -219,6 +223,7 @@ impl Node {
             state_number: 0,
             asks: Asks::default(),
             links: BTreeSet::new(),
+            levels: BTreeMap::new(),
             reported_to: None,
             term: None,
             claims_again: false,
@@ -281,12 +286,9 @@ impl Node {
         self.membership.nodes(now.at, &nodes);
     }
 
-    /// Another node's datagram has come.
+    /// Handles a datagram from a node that runs this same program.
     pub fn datagram(&mut self, now: Now, from: NodeNumber, datagram: &Datagram) {
-        self.membership.received(now.at, from, datagram);
-        // A member is woken by its owner, and its own timer may never come.
-        self.count_memory(now);
-        self.settle(now);
+        self.datagram_at_level(now, from, datagram, Level::NEWEST);
     }
 
     /// Another node's message has come.

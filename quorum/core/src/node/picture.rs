@@ -41,6 +41,7 @@ impl Node {
             views: self.views.clone(),
             states: self.states.clone(),
             links: self.links.clone(),
+            levels: self.levels.clone(),
             unsettled: self.unsettled.clone(),
             ..*self
         })

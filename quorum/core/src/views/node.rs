@@ -5,6 +5,7 @@ use super::read::Reader;
 use super::{Read, Size};
 use crate::database::Database;
 use crate::ids::{Life, NodeNumber, Position};
+use crate::level::plain_fingerprint;
 
 /// One node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -60,7 +61,8 @@ impl Node {
         Ok(Some(Self {
             name: name.to_owned(),
             number: NodeNumber(number),
-            fingerprint: read.text("fingerprint")?,
+            fingerprint: (read.text("fingerprint")?)
+                .map(|stored| plain_fingerprint(&stored).to_owned()),
             addresses: read.list("addresses")?,
             paused: read.flag("paused")?,
             keeps: read.flag("keep")?,

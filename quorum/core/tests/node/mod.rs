@@ -1,6 +1,7 @@
 //! Whole nodes on a virtual clock, with a disk and a network that work: what a cluster does when nothing is wrong, and when
 //! a node is gone.
 
+mod levels;
 mod world;
 
 use quorum_core::change::{NewResource, Setting, Verb};

@@ -5,6 +5,7 @@ use quorum_core::arbitration::Mode;
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Effect, Transaction, What};
 use quorum_core::ids::{ClusterId, Epoch, Life, NodeNumber, Position, RequestId};
+use quorum_core::level::Level;
 use quorum_core::membership::{Datagram, DiskNews};
 use quorum_core::node::{Answer, DiskOrder, LogOrder, Message, Node, Now, Origin, Output, Request};
 use quorum_core::placement::{Clock, Seen};
@@ -54,6 +55,8 @@ pub(crate) struct World {
     until: BTreeMap<NodeNumber, Instant>,
     /// No network leads there.
     unplugged: BTreeSet<NodeNumber>,
+    /// The nodes whose program is not the newest.
+    pub(crate) levels: BTreeMap<NodeNumber, Level>,
     /// These have no freezer.
     by_signals: BTreeSet<NodeNumber>,
     answers: BTreeMap<u64, Answer>,
@@ -89,6 +92,7 @@ impl World {
             running: BTreeMap::new(),
             until: BTreeMap::new(),
             unplugged: BTreeSet::new(),
+            levels: BTreeMap::new(),
             by_signals: by_signals.iter().copied().collect(),
             answers: BTreeMap::new(),
             everywhere: BTreeSet::new(),
@@ -374,7 +378,10 @@ impl World {
                 if self.unplugged.contains(&from) || self.unplugged.contains(&to) => {}
             Event::Datagram(from, to, datagram) => {
                 if self.nodes.contains_key(&from) {
-                    self.with(to, |node, now| node.datagram(now, from, &datagram));
+                    let level = self.levels.get(&from).copied().unwrap_or(Level::NEWEST);
+                    self.with(to, |node, now| {
+                        node.datagram_at_level(now, from, &datagram, level);
+                    });
                 }
             }
             Event::Message(from, to, bytes) => {
@@ -422,6 +429,10 @@ impl World {
     }
 
     /// The log says that this node has left, and it holds no lease.
+    pub(crate) fn node(&self, node: NodeNumber) -> (&Node, Now) {
+        (&self.nodes[&node], self.clock())
+    }
+
     pub(crate) fn has_left(&self, node: NodeNumber) -> bool {
         let Some(owner) = self.owner() else {
             return false;
@@ -445,8 +456,8 @@ impl World {
         found.expect("a node of the database").to_owned()
     }
 
-    /// Asks for this on that node, and waits until it is done everywhere. Did anything change?
-    pub(crate) fn done(&mut self, on: NodeNumber, verb: Verb) -> bool {
+    /// Requests a change on that node, and returns its ticket and its answer.
+    pub(crate) fn ask(&mut self, on: NodeNumber, verb: Verb) -> (u64, Answer) {
         self.serial += 1;
         let ticket = self.serial;
         let request = Request {
@@ -461,7 +472,12 @@ impl World {
         };
         self.with(on, |node, now| node.ask(now, ticket, request));
         self.until("an answer", |world| world.answers.contains_key(&ticket));
-        let answer = self.answers[&ticket].clone();
+        (ticket, self.answers[&ticket].clone())
+    }
+
+    /// Asks for this on that node, and waits until it is done everywhere. Did anything change?
+    pub(crate) fn done(&mut self, on: NodeNumber, verb: Verb) -> bool {
+        let (ticket, answer) = self.ask(on, verb);
         let Answer::Done { changed, .. } = answer else {
             panic!("{answer:?}")
         };

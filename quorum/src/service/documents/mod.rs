@@ -6,6 +6,7 @@ mod event;
 mod metrics;
 mod pulse;
 mod seen;
+mod versions;
 
 pub use check::*;
 pub use cluster::*;
@@ -13,3 +14,4 @@ pub use event::*;
 pub use metrics::*;
 pub use pulse::*;
 pub use seen::*;
+pub use versions::*;

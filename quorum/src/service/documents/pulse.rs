@@ -18,6 +18,9 @@ pub struct Pulse {
     pub last_event: u64,
     /// The machines, by name.
     pub machines: BTreeMap<String, Machine>,
+    /// Mixed versions, a pending upgrade, and groups under an old monitor.
+    #[serde(default)]
+    pub version_notes: Vec<super::VersionNote>,
 }
 
 /// A machine, as far as the status does not describe it.

@@ -8,6 +8,7 @@ use quorum_core::arbitration::Mode;
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Transaction, What};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
+use quorum_core::level::Level;
 use quorum_core::placement::Seen;
 use quorum_core::times::Profile;
 
@@ -22,6 +23,7 @@ pub struct Founding {
     profile: Profile,
     node: LocalNode,
     fingerprint: String,
+    level: Level,
 }
 
 impl Founding {
@@ -49,9 +51,18 @@ impl Founding {
             profile,
             node,
             fingerprint: identity.fingerprint().to_string(),
+            level: Level::NEWEST,
         };
         founding.first_transaction("unknown")?;
         Ok(founding)
+    }
+
+    /// Starts the cluster at this protocol level instead of the newest, so that machines with an
+    /// older program can join.
+    #[must_use]
+    pub fn at_level(self, level: Level) -> Self {
+        let level = level.min(Level::NEWEST);
+        Self { level, ..self }
     }
 
     /// What [`prepare_disk`](super::prepare_disk) writes into the log.
@@ -112,8 +123,12 @@ impl Founding {
             epoch: Epoch(1),
             place: 1,
         };
-        let judged = Change::from(verb).judge(&Database::new(), &Seen::default(), position);
-        let effects = judged.map_err(|refusal| FoundingError::Invalid(refusal.text))?;
+        let mut effects = Vec::new();
+        for verb in [verb, Verb::RaiseLevel { level: self.level }] {
+            let so_far = Database::new().with(&effects);
+            let judged = Change::from(verb).judge(&so_far, &Seen::default(), position);
+            effects.extend(judged.map_err(|refusal| FoundingError::Invalid(refusal.text))?);
+        }
         let id = self.label.id;
         Ok(Transaction {
             cluster: id,

@@ -5,6 +5,7 @@ use crate::service::comms;
 use crate::service::identity::Identity;
 use crate::service::invite::Token;
 use crate::service::node::{Admission, JoinRequest, Places, RejoinRequest, Seat};
+use crate::service::version::WithBuild;
 use std::time::Duration;
 
 /// Makes this machine a node of the cluster that issued the token. `disk` is this host's name for the quorum disk, if
@@ -48,7 +49,7 @@ pub fn request_admission(
         },
         belongs_to: former.map(|seat| seat.cluster.clone()),
     };
-    let request = serde_json::to_vec(&request);
+    let request = serde_json::to_vec(&WithBuild::own(request));
     let request = request.map_err(|why| FoundingError::Invalid(why.to_string()))?;
     let answer = comms::join(&identity, token, &request, within)?;
     serde_json::from_slice(&answer).map_err(|why| FoundingError::BadAnswer(why.to_string()))

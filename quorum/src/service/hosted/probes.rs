@@ -8,6 +8,7 @@ use super::name::DiskName;
 use super::roster::Roster;
 use super::wire::Request;
 use crate::service::identity::Fingerprint;
+use crate::service::version::Build;
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -29,6 +30,8 @@ struct Probe {
     roster: Roster,
     /// None before the first result. A failure has the time since which it has lasted.
     result: Option<Result<(), (Instant, String)>>,
+    /// The host's program, from its last answer.
+    build: Option<Build>,
 }
 
 impl Probes {
@@ -52,8 +55,12 @@ impl Probes {
                 probe.roster = roster;
                 continue;
             }
-            let (key, result) = (name.fingerprint, None);
-            let probe = Arc::new(Mutex::new(Probe { roster, result }));
+            let (key, result, build) = (name.fingerprint, None, None);
+            let probe = Arc::new(Mutex::new(Probe {
+                roster,
+                result,
+                build,
+            }));
             let (wake, woken) = sync_channel(1);
             let (link, shared) = (
                 Link::new(Arc::clone(&self.caller), name),
@@ -71,6 +78,11 @@ impl Probes {
     pub(in crate::service) fn has_result(&self, host: Fingerprint) -> bool {
         let probe = self.running.get(&host);
         probe.is_some_and(|(_, probe)| lock(probe).result.is_some())
+    }
+
+    /// The program that this host ran when it last answered.
+    pub(in crate::service) fn build(&self, host: Fingerprint) -> Option<Build> {
+        lock(&self.running.get(&host)?.1).build.clone()
     }
 
     /// Whether the disk of this host answered the last probe.
@@ -98,6 +110,10 @@ fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
         let answer = link.ask(&Request::Roster(roster), asked + ANSWER_MAX);
         let pause = answer.as_ref().map_or(PAUSE_AFTER_FAILURE, |_| PAUSE);
         let mut probe = lock(probe);
+        if let Ok(Some(done)) = &answer {
+            let build: Build = serde_json::from_slice(&done.data).unwrap_or_default();
+            probe.build = Some(build.checked());
+        }
         let failed = probe.result.take().and_then(Result::err);
         let since = failed.map_or(asked, |(since, _)| since);
         probe.result = Some(answer.map(drop).map_err(|why| (since, reason(why))));

@@ -11,6 +11,7 @@ use super::wire::{Done, Reply, Request, TRANSFER_BYTES_MAX};
 use super::{lock, name};
 use crate::service::identity::Fingerprint;
 use crate::service::node::Places;
+use crate::service::version::Build;
 use quorum_core::arbitration::log_name_with_id;
 use quorum_core::ids::ClusterId;
 use quorum_core::times::Times;
@@ -239,7 +240,8 @@ impl HostedUnit {
                 let doubt = "is older than what a node has seen of it";
                 self.start(&mut state, Some(doubt), *seen)?;
             }
-            Request::Hello { .. } | Request::Roster(_) => {}
+            Request::Hello { .. } => {}
+            Request::Roster(_) => done.data = serde_json::to_vec(&Build::own()).unwrap_or_default(),
             Request::Command { .. } | Request::Reset | Request::ClearTaskSet if is_overtaken => {
                 return Ok(Reply::Overtaken);
             }

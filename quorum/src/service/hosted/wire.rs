@@ -37,7 +37,7 @@ pub(super) enum Request {
     Reset,
     #[n(3)]
     ClearTaskSet,
-    /// A roster, as JSON. Its reply also shows that the disk works.
+    /// A roster, as JSON. Its reply shows that the disk works, and has the host's version as data.
     #[n(4)]
     Roster(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }

@@ -13,6 +13,7 @@ use crate::service::founding::FoundingError;
 use crate::service::identity::{Fingerprint, Identity};
 use crate::service::invite::Token;
 use crate::service::node::{Places, Seat, ServeError};
+use crate::service::version::WithBuild;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
 use serde::de::DeserializeOwned;
@@ -132,7 +133,7 @@ pub fn join(
         belongs_to: former.map(|seat| seat.id),
         node_of: node.map(|seat| seat.cluster),
     };
-    let request = serde_json::to_vec(&request).unwrap_or_default();
+    let request = serde_json::to_vec(&WithBuild::own(request)).unwrap_or_default();
     let answer = comms::join(&identity, token, &request, within)?;
     let admission: WitnessAdmission =
         serde_json::from_slice(&answer).map_err(|why| FoundingError::BadAnswer(why.to_string()))?;

@@ -37,6 +37,8 @@ pub(super) enum Question {
         reports: super::copies::Reports,
         wants_yours: bool,
     },
+    /// No question: the sender's version. From level 2 on.
+    Version { report: super::versions::Report },
 }
 
 /// Where a reply goes.
@@ -76,6 +78,13 @@ pub(super) fn is_for_canvass(ask: &Ask) -> bool {
         || ask.is::<DestroyCluster>()
 }
 
+/// Answers a request that was routed here but has no handler.
+fn refuse_unhandled(ask: Ask) {
+    let what = format!("this service has no handler for {}", ask.path);
+    let next = "report this as a bug, with the output of: qctl version";
+    ask.reply.fail(Problem::new(code::USAGE, what, next));
+}
+
 impl Service {
     /// Begins to answer such a request.
     pub(super) fn canvass(&mut self, ask: Ask) {
@@ -88,8 +97,10 @@ impl Service {
             self.gather_report(ask);
         } else if ask.is::<TestAlerts>() {
             ask.with(|ask, wish| self.test_alerts(ask, wish));
-        } else {
+        } else if ask.is::<DestroyCluster>() {
             ask.with(|ask, wish| self.destroy(ask, &wish));
+        } else {
+            refuse_unhandled(ask);
         }
     }
 
@@ -128,6 +139,7 @@ impl Service {
                 reports,
                 wants_yours,
             } => self.copies_reported(asker.node, reports, wants_yours),
+            Question::Version { report } => self.versions.receive(asker.node, report),
             Question::TestAlerts { alert, by } => {
                 self.reply_later(asker, self.alerts.test(alert, self.name_of(self.me), by));
             }
@@ -186,8 +198,10 @@ impl Service {
                 ask.reply.look(self.support_report(replies));
             } else if ask.is::<TestAlerts>() {
                 ask.reply.look(move || super::alerts::tested(&replies));
-            } else {
+            } else if ask.is::<DestroyCluster>() {
                 self.go_on_destroying(ask, &replies);
+            } else {
+                refuse_unhandled(ask);
             }
         }
         self.go_on_ending();

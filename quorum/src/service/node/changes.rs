@@ -327,6 +327,7 @@ fn by_command(key: &str) -> Option<Problem> {
             "it is fixed when the cluster is created: qctl cluster create --help"
         }
         "disk" => "qctl cluster disk NEW",
+        "level" => "qctl cluster upgrade",
         "stopped" => "qctl cluster stop, or: qctl cluster start",
         "held_until_ms" => "qctl cluster hold --for 1h, or: qctl cluster unhold",
         _ => return None,

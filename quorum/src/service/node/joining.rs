@@ -115,7 +115,8 @@ impl Service {
 
     /// A new node has shown a good invitation.
     pub(super) fn welcome(&mut self, guest: Guest) {
-        let Some(guest) = self.unless_witness(guest) else {
+        let guest = self.unless_too_old(guest);
+        let Some(guest) = guest.and_then(|guest| self.unless_witness(guest)) else {
             return;
         };
         let RejoinRequest {

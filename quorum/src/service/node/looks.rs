@@ -5,8 +5,8 @@ use super::{Service, clock, networks, secrets, view};
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{
     ExportConfig, GetAccess, GetCheck, GetConfig, GetEvents, GetHostedDisks, GetMetrics,
-    GetNetworks, GetPulse, GetStatus, GetWaiting, PlanDiskFails, PlanNetworkFails, PlanNodeFails,
-    SeeDisk, Waits, WatchConfig,
+    GetNetworks, GetPulse, GetStatus, GetVersions, GetWaiting, PlanDiskFails, PlanNetworkFails,
+    PlanNodeFails, SeeDisk, Waits, WatchConfig,
 };
 use quorum_core::change::code;
 use quorum_core::ids::Position;
@@ -38,6 +38,8 @@ impl Service {
             ask.reply.answer(self.hosted_disks());
         } else if ask.is::<crate::service::requests::GetCopies>() {
             ask.reply.answer(self.data_copies());
+        } else if ask.is::<GetVersions>() {
+            ask.reply.answer(self.versions());
         } else if ask.is::<GetMetrics>() {
             let metrics = self.metrics(clock());
             ask.reply.look(metrics);
@@ -72,6 +74,7 @@ impl Service {
         let (mut troubles, sees_secrets) = (self.troubles(), ask.who.is_operator());
         troubles.extend(self.hosted_troubles());
         troubles.extend(self.copy_troubles());
+        troubles.extend(self.version_troubles());
         ask.reply.look(move || {
             let mut status = view::status(&node, &seat, now, proof, troubles);
             if !sees_secrets {
@@ -89,7 +92,7 @@ impl Service {
             let own = database.get_key_value(&above);
             let values = values.chain(own);
             let mut values: BTreeMap<String, String> = values
-                .map(|(key, value)| (key.to_string(), value.to_string()))
+                .map(|(key, value)| (key.to_string(), super::watches::shown(key, value)))
                 .collect();
             if !sees_secrets {
                 secrets::hide(&mut values);

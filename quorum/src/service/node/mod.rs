@@ -58,6 +58,7 @@ mod sentences;
 mod telling;
 mod units;
 mod unsent;
+mod versions;
 mod view;
 mod watches;
 
@@ -98,6 +99,7 @@ use parts::{Callers, Net, Resources, Stored};
 use people::People;
 use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
+use quorum_core::level::Level;
 use quorum_core::node::{Node, Output};
 use quorum_core::resource::{News, Order};
 use quorum_core::tenancy::custody::{self, Slot};
@@ -179,6 +181,7 @@ pub struct Service {
     net: Net,
     resources: Resources,
     copies: copies::Replication,
+    versions: versions::Reports,
     callers: Callers,
     stored: Stored,
 
@@ -379,6 +382,9 @@ impl Service {
             Letter::Monitor(Heard::Hung(units, why)) => {
                 self.journal.tell(telling::hung(&units, why));
             }
+            Letter::Monitor(Heard::OldMonitorGroups(groups)) => {
+                self.versions.set_old_monitor_groups(groups);
+            }
             Letter::Monitor(Heard::Trouble(why)) => {
                 self.journal.tell(telling::trouble("monitor", why));
             }
@@ -407,7 +413,7 @@ impl Service {
                 Output::Datagram(to, datagram) => {
                     datagrams.push(Outgoing {
                         to,
-                        bytes: datagram.to_bytes(),
+                        bytes: datagram.to_bytes_with_level(Level::NEWEST),
                         turn: datagram.turn(),
                     });
                 }

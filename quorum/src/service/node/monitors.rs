@@ -50,6 +50,8 @@ pub(super) enum Heard {
     News(News),
     /// A monitor hung, and was killed: the resources that it kept, and what people are told.
     Hung(Vec<Unit>, String),
+    /// The groups that run under the monitor of a previously installed program have changed.
+    OldMonitorGroups(BTreeSet<String>),
     /// For people.
     Trouble(String),
     /// The node has decided without it, and people want to know.
@@ -112,6 +114,7 @@ impl Monitors {
             common: COMMON.to_owned(),
             all_freeze: true,
             unheard: BTreeSet::new(),
+            old_monitor_groups: BTreeSet::new(),
             units: BTreeMap::new(),
         };
         std::thread::Builder::new()
@@ -209,6 +212,8 @@ struct Supervisor {
     all_freeze: bool,
     /// The monitors that have yet to say what they run since before this service started.
     unheard: BTreeSet<String>,
+    /// As last reported.
+    old_monitor_groups: BTreeSet<String>,
     /// By the names that the monitors have for them.
     units: BTreeMap<String, Tracked>,
 }
@@ -237,6 +242,7 @@ impl Supervisor {
                 self.end_late();
                 self.end_hanging();
                 self.tell_of_lost_thaws();
+                self.report_old_monitors();
             }
         }
     }
@@ -607,6 +613,21 @@ impl Supervisor {
         }
         for (group, assignment) in lost {
             (self.tell)(Heard::News(News::Frozen(group, assignment)));
+        }
+    }
+
+    fn report_old_monitors(&mut self) {
+        let own = Program::own();
+        let is_old = |name: &&String| {
+            let program = self.links.client(name).and_then(|client| client.program());
+            program.zip(own).is_some_and(|(theirs, own)| theirs != own)
+        };
+        let old: BTreeSet<&String> = self.links.names().filter(is_old).collect();
+        let units = self.units.values().filter(|one| old.contains(&one.monitor));
+        let groups: BTreeSet<String> = units.map(|one| one.unit.group.clone()).collect();
+        if groups != self.old_monitor_groups {
+            self.old_monitor_groups.clone_from(&groups);
+            (self.tell)(Heard::OldMonitorGroups(groups));
         }
     }
 

@@ -20,8 +20,8 @@ const MOVES_WITHIN: Duration = Duration::from_secs(3);
 impl Service {
     pub(super) fn beat(&mut self, event: BeatEvent) {
         match event {
-            BeatEvent::Received(beat) => match Datagram::from_bytes(&beat.bytes) {
-                Ok(datagram) => {
+            BeatEvent::Received(beat) => match Datagram::from_bytes_with_level(&beat.bytes) {
+                Ok((datagram, level)) => {
                     let (now, life) = (clock(), datagram.life);
                     match self.net.lives.hear(now.at, beat.from, life, beat.address) {
                         Voice::Known => {}
@@ -34,7 +34,9 @@ impl Service {
                             return;
                         }
                     }
-                    self.node.datagram(now, beat.from, &datagram);
+                    self.node
+                        .datagram_at_level(now, beat.from, &datagram, level);
+                    self.report_version(beat.from, life, level);
                 }
                 Err(why) => {
                     let from = self.name_of(beat.from);
@@ -108,6 +110,8 @@ impl Service {
             // Whoever was told less than all begins anew: a link that has room again is a new one.
             RecordEvent::Up { to } | RecordEvent::Room { to } => {
                 self.net.refused_by.end(to);
+                self.versions.reconnected(to);
+                self.copies.reconnected(to);
                 self.node.link(clock(), to, true);
                 for bytes in self.net.unsent.take(now(), to) {
                     self.send_bytes(to, bytes);

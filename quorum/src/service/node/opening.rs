@@ -211,6 +211,7 @@ impl Service {
             seat,
             node,
             me,
+            versions: super::versions::Reports::new(),
             net: Net {
                 beats,
                 records,

@@ -201,8 +201,8 @@ impl Service {
         if self.is_put_out() {
             return ask.reply.fail(self.put_out());
         }
-        let of_access = self.change_of_access(&ask).map(|verb| Ok((verb?, None)));
-        match of_access.unwrap_or_else(|| change(&ask)) {
+        let checked_here = (self.change_of_access(&ask)).or_else(|| self.change_of_level(&ask));
+        match checked_here.map_or_else(|| change(&ask), |verb| Ok((verb?, None))) {
             Ok((verb, goal)) => match self
                 .may_start_from(&verb)
                 .and_then(|()| self.wanted_by(&verb))

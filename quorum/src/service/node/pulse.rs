@@ -1,7 +1,7 @@
 //! The pulse: a small answer that tells a page whether anything has changed, and how the machines are.
 //!
 //! Its cost does not depend on the number of groups, so pages ask for it twice a second and for the status only after a
-//! change. Machines are asked for their memory and version only while somebody asks for the pulse.
+//! change. Machines are asked for their memory only while somebody asks for the pulse.
 
 pub use crate::service::documents::{Machine, Memory, Pulse};
 
@@ -24,13 +24,11 @@ pub(super) const FACTS: u64 = u64::MAX;
 /// Facts are gathered at most this often.
 const GATHER_EVERY: Duration = Duration::from_secs(5);
 
-/// The longest version that is taken from another machine.
-const VERSION_BYTES_MAX: usize = 64;
-
 /// What a machine reports of itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Facts {
+    /// Only programs of level 1 read this.
     version: String,
     memory: Option<Memory>,
 }
@@ -52,6 +50,7 @@ impl Service {
             self.gather();
         }
         let others: BTreeMap<_, _> = self.node.others().map(|one| (one.node, one)).collect();
+        let versions = self.versions();
         let nodes = self.node.views().nodes.values();
         let machines = nodes.filter(|node| !node.evicted).map(|node| {
             let other = others.get(&node.number);
@@ -59,10 +58,12 @@ impl Service {
             let silent = other.filter(|other| !heard && other.life.is_some());
             let silent = silent.map(|other| now.at.saturating_since(other.since).as_millis());
             let facts = self.callers.gathered.facts.get(&node.number);
+            let mut programs = versions.machines.iter();
+            let program = programs.find(|one| one.name == node.name && one.level.is_some());
             let machine = Machine {
                 heard,
                 silent_ms: silent.and_then(|ms| u64::try_from(ms).ok()),
-                version: facts.map(|(_, facts)| facts.version.clone()),
+                version: program.map(|one| one.version.clone().unwrap_or_else(|| one.label())),
                 memory: facts.and_then(|(_, facts)| facts.memory.filter(|_| heard)),
             };
             (node.name.clone(), machine)
@@ -73,6 +74,7 @@ impl Service {
             stamp: format!("{:016x}", self.stamp(now.at)),
             last_event: self.journal.last(),
             machines: machines.collect(),
+            version_notes: versions.notes,
         });
     }
 
@@ -142,8 +144,7 @@ impl Service {
 
     /// A machine has reported its facts.
     pub(super) fn take_facts(&mut self, from: NodeNumber, bytes: &[u8]) {
-        let facts = serde_json::from_slice::<Facts>(bytes).ok();
-        if let Some(facts) = facts.filter(|facts| facts.version.len() <= VERSION_BYTES_MAX) {
+        if let Ok(facts) = serde_json::from_slice::<Facts>(bytes) {
             let other = self.node.others().find(|other| other.node == from);
             let life = other.and_then(|other| other.life);
             self.callers.gathered.facts.insert(from, (life, facts));

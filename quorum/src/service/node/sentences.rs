@@ -60,6 +60,12 @@ fn objects(effects: &[Effect]) -> Objects<'_> {
 }
 
 fn deeds(objects: &Objects<'_>) -> String {
+    if let Some(level) = objects
+        .get(&("cluster", ""))
+        .and_then(|one| one.set("level"))
+    {
+        return format!("raised the cluster's protocol level to {level}");
+    }
     let nodes = objects.iter().filter(|((kind, _), _)| *kind == "nodes");
     let old = nodes.clone().find(|(_, changes)| changes.is_gone());
     let new = nodes.clone().find(|(_, one)| one.set("number").is_some());

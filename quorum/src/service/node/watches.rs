@@ -12,8 +12,10 @@ pub use crate::service::documents::Seen;
 use super::secrets;
 use crate::service::admin::Ask;
 use crate::service::events::time_text;
+use quorum_core::database::Value;
 use quorum_core::database::{Database, Effect, Key};
 use quorum_core::ids::Position;
+use quorum_core::level::plain_fingerprint;
 use quorum_core::update::{Copy, Record, Watched};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Weak};
@@ -35,7 +37,7 @@ impl Seen {
             position: database.position().to_string(),
             anew: true,
             set: here
-                .map(|(key, value)| (key.to_string(), value.to_string()))
+                .map(|(key, value)| (key.to_string(), shown(key, value)))
                 .collect(),
             ..Self::default()
         }
@@ -53,7 +55,7 @@ impl Seen {
         for effect in transaction.effects() {
             match effect {
                 Effect::Set(key, value) if is_watched(key, below) => {
-                    seen.set.insert(key.to_string(), value.to_string());
+                    seen.set.insert(key.to_string(), shown(key, value));
                 }
                 Effect::Set(..) => {}
                 Effect::Delete(key) => {
@@ -66,6 +68,18 @@ impl Seen {
             }
         }
         seen
+    }
+}
+
+/// A value as clients get it. A node's fingerprint reads the same at every protocol level.
+pub(super) fn shown(key: &Key, value: &Value) -> String {
+    let is_fingerprint = || {
+        key.below("nodes")
+            .is_some_and(|rest| rest.ends_with("/fingerprint"))
+    };
+    match value.text() {
+        Some(text) if is_fingerprint() => plain_fingerprint(text).to_owned(),
+        Some(_) | None => value.to_string(),
     }
 }
 

@@ -23,6 +23,7 @@ mod routes;
 #[cfg(feature = "cluster")]
 mod seat;
 mod support;
+mod versions;
 mod witnesses;
 
 pub use access::{
@@ -65,9 +66,12 @@ pub use support::{
     AlertTest, DestroyCluster, Destruction, FailedOutput, GetOutput, GetReport, SupportReport,
     TestAlerts,
 };
+pub use versions::{GetVersions, UpgradeCluster};
 pub use witnesses::{GetHostedDisks, HostedDisk, HostedDisks, InviteWitness};
 
-use super::documents::{Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status};
+use super::documents::{
+    Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status, Versions,
+};
 use routes::SchemaOf;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -137,6 +141,7 @@ requests! {
     Get    "/pulse"                               GetPulse         => Pulse;
     Get    "/networks"                            GetNetworks      => Vec<Network>;
     Get    "/copies"                              GetCopies        => Vec<DataCopy>;
+    Get    "/versions"                            GetVersions      => Versions;
     Get    "/check"                               GetCheck         => Check;
     Get    "/metrics"                             GetMetrics       => Metrics;
     Get    "/waiting"                             GetWaiting       => Waits;
@@ -197,6 +202,7 @@ requests! {
     Post   "/cluster/stop"                        StopCluster      => Changed;
     Post   "/cluster/hold"                        HoldCluster      => Changed;
     Post   "/cluster/unhold"                      UnholdCluster    => Changed;
+    Post   "/cluster/upgrade"                     UpgradeCluster   => Changed;
     Post   "/cluster/disk"                        WantDisk         => Changed;
     Post   "/cluster/disks"                       WantDisks        => Changed;
     Post   "/cluster/give-up"                     GiveUpDisks      => GivenUp;

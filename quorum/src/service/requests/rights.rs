@@ -47,6 +47,7 @@ const RULES: &[Rule] = &[
     look::<super::GetHostedDisks>(),
     look::<super::GetCheck>(),
     look::<super::GetCopies>(),
+    look::<super::GetVersions>(),
     look::<super::GetMetrics>(),
     look::<super::GetWaiting>(),
     look::<super::PlanNodeFails>(),

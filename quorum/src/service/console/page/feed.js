@@ -21,6 +21,7 @@ export const picture = {
   who: null,
   status: null,
   machines: {},
+  versionNotes: [],
   history: new History(),
   /** What each failure would do, and whether that is being computed anew. */
   plans: [],
@@ -120,6 +121,7 @@ async function beat() {
   if (pulse.seen_by !== node || pulse.last_event < lastEvent) [picture.history, picture.who] = [new History(), null];
   [node, stamp, lastEvent] = [pulse.seen_by, pulse.stamp, pulse.last_event ?? 0];
   [picture.machines, picture.error] = [pulse.machines, null];
+  picture.versionNotes = pulse.version_notes ?? [];
   if (stamp === statusStamp) [picture.confirmedAt, askedAt] = [asked, 0];
   if (stamp !== statusStamp || asked - statusAt >= STATUS_AGE_MAX_MS) readStatus();
   else if (picture.status !== plannedStatus && !picture.isPlanning) readPlans();

@@ -17,7 +17,12 @@ const DISK_STATES = {
 
 export function showMachines() {
   fill(byId('machine-list'), picture.status.nodes.map(card));
+  fill(byId('version-notes'), picture.versionNotes.map(versionNote));
   fill(byId('disks'), disks(picture.status));
+}
+
+function versionNote({ text, next }) {
+  return h('p', { class: 'small' }, `Upgrade: ${text}. `, h('span', { class: 'faint' }, `Next: ${next}`));
 }
 
 function card(node) {

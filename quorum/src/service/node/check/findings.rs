@@ -2,6 +2,7 @@
 
 use super::Finding;
 use super::look::Look;
+use crate::service::documents::Versions;
 use crate::service::node::disks;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::DiskSet;
@@ -27,6 +28,7 @@ pub(super) struct Compared<'a> {
     /// The members.
     pub(super) online: BTreeSet<String>,
     pub(super) programs: BTreeMap<String, BTreeSet<String>>,
+    pub(super) versions: Versions,
 }
 
 impl Compared<'_> {
@@ -199,22 +201,13 @@ impl Compared<'_> {
         troubles.collect()
     }
 
+    /// Mixed versions come first among the notes. The other notes are only warnings.
     fn versions(&self) -> Vec<Trouble> {
-        let versions: BTreeSet<&str> = self
-            .looks()
-            .map(|(_, look)| look.version.as_str())
-            .collect();
-        if versions.len() < 2 {
-            return Vec::new();
-        }
-        let all = self
-            .looks()
-            .map(|(node, look)| format!("{node} has {}", look.version));
-        let text = all.collect::<Vec<_>>().join(", ");
-        vec![Trouble(
-            text,
-            "install the latest of them everywhere".to_owned(),
-        )]
+        let notes = self.versions.notes.iter();
+        let mixed = notes.take(usize::from(self.versions.mixed));
+        mixed
+            .map(|note| Trouble(note.text.clone(), note.next.clone()))
+            .collect()
     }
 
     fn programs(&self) -> Vec<Trouble> {
@@ -300,9 +293,19 @@ mod tests {
         Views::of(&after(&database, admit))
     }
 
+    fn versions() -> super::Versions {
+        super::Versions {
+            level: 2,
+            newest_level: 2,
+            mixed: false,
+            upgrade_pending: false,
+            machines: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
     fn look() -> Look {
         Look {
-            version: "1".into(),
             profile: "default".into(),
             wwid: Some("naa.1".into()),
             clock_ms: 50 * YEAR_MS,
@@ -325,6 +328,7 @@ mod tests {
             answers: answers.into(),
             online: BTreeSet::new(),
             programs: BTreeMap::new(),
+            versions: versions(),
         };
         let findings = compared.findings().into_iter();
         let troubles = findings.filter(|one| !one.good);
@@ -344,14 +348,12 @@ mod tests {
         assert_eq!(troubles(clock), [told]);
         let disk = Look {
             wwid: Some("naa.2".into()),
-            version: "2".into(),
             silent: vec![(1, "192.0.2.1:3343".parse().expect("an address"))],
             ..look()
         };
         let told = [
             "disk: b has the disk naa.2 in place of naa.1. It cannot take the owner's place",
             "networks: b does not hear a at 192.0.2.1:3343",
-            "versions: a has 1, b has 2",
         ];
         assert_eq!(troubles(disk), told);
     }
@@ -369,6 +371,7 @@ mod tests {
             answers: [("a".to_owned(), answer)].into(),
             online: BTreeSet::new(),
             programs: BTreeMap::new(),
+            versions: versions(),
         };
         let advises = |compared: &Compared<'_>| {
             let findings = compared.findings().into_iter();

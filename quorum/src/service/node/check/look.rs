@@ -27,7 +27,7 @@ const TIMERS: usize = 50;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::service::node) struct Look {
-    /// Of its program.
+    /// The version of its program. Only programs of level 1 read it.
     pub(super) version: String,
     /// The set of times that it lives by.
     pub(super) profile: String,

@@ -185,7 +185,7 @@ impl Service {
         let answers = answers.collect();
         let members = self.members().into_iter();
         let online = members.map(|one| self.name_of(one)).collect();
-        let views = self.node.views().clone();
+        let (views, versions) = (self.node.views().clone(), self.versions());
         let (cluster, seen_by) = (self.seat.name.clone(), self.name_of(self.me));
         move || {
             let compared = Compared {
@@ -193,6 +193,7 @@ impl Service {
                 times: &ClusterTimes::of(profile, mode),
                 answers,
                 online,
+                versions,
                 programs: look::programs(&views),
             };
             let findings = compared.findings();

@@ -41,7 +41,14 @@ fn warning(about: &str, text: String, next: String) -> Finding {
 impl Compared<'_> {
     pub(super) fn warnings(&self) -> Vec<Finding> {
         let others = [self.single_node(), self.single_network()];
-        others.into_iter().flatten().chain(self.alerts()).collect()
+        let others = others.into_iter().flatten().chain(self.alerts());
+        others.chain(self.unfinished_upgrade()).collect()
+    }
+
+    fn unfinished_upgrade(&self) -> impl Iterator<Item = Finding> {
+        let notes = self.versions.notes.iter();
+        let notes = notes.skip(usize::from(self.versions.mixed));
+        notes.map(|note| warning("versions", note.text.clone(), note.next.clone()))
     }
 
     fn single_node(&self) -> Option<Finding> {

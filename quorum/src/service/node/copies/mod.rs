@@ -24,7 +24,7 @@ use crate::kinds::Place;
 use crate::kinds::standby::{Peer, Site};
 use quorum_core::change::Verb;
 use quorum_core::copies::{Duty, Others, Question};
-use quorum_core::ids::{NodeNumber, Position};
+use quorum_core::ids::{Life, NodeNumber, Position};
 use quorum_core::node::{Answer, Message};
 use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
@@ -43,8 +43,9 @@ const MIND_EVERY: Duration = Duration::from_millis(50);
 const ABSENT_AFTER: Duration = Duration::from_millis(250);
 /// Reports are repeated, because a connection may have lost one.
 const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// A member that has never reported is asked this often.
-const GREET_EVERY: Duration = Duration::from_millis(500);
+/// The first pause between two requests to a member that has never reported. Each further pause
+/// is four times as long, because version 0.1.1 never replies and logs every request as an error.
+const FIRST_GREETING_PAUSE: Duration = Duration::from_millis(500);
 
 /// What the thread of a group tells the service.
 #[derive(Debug)]
@@ -73,6 +74,9 @@ pub(super) struct Replication {
     next_ticket: u64,
     minded: (Position, Instant),
     reported_at: Instant,
+    /// For each member that has never reported: the start of its service that was asked, when to
+    /// ask it again, and the pause after that.
+    greetings: BTreeMap<NodeNumber, (Option<Life>, Instant, Duration)>,
 }
 
 impl Replication {
@@ -86,6 +90,7 @@ impl Replication {
             next_ticket: FIRST_TICKET,
             minded: (Position::START, Instant::ZERO),
             reported_at: Instant::ZERO,
+            greetings: BTreeMap::new(),
         }
     }
 
@@ -103,6 +108,11 @@ impl Replication {
                 let _has_ended = kept.mail.send(Mail::Answer(number, entry));
             }
         }
+    }
+
+    /// The previous connection to this node may have lost the request for its reports.
+    pub(super) fn reconnected(&mut self, node: NodeNumber) {
+        self.greetings.remove(&node);
     }
 
     fn report(&self, node: NodeNumber, group: &str) -> Option<&Report> {
@@ -132,12 +142,32 @@ impl Service {
         for name in names.cloned().collect::<BTreeSet<String>>() {
             self.charge(&name, at);
         }
-        let is_unknown = |node: &NodeNumber| !self.copies.reports.contains_key(node);
         let since = at.saturating_since(self.copies.reported_at);
-        if since >= REPORT_EVERY && !self.copies.kept.is_empty()
-            || since >= GREET_EVERY && self.members().iter().any(is_unknown)
-        {
+        if since >= REPORT_EVERY && !self.copies.kept.is_empty() {
             self.send_reports();
+        }
+        self.greet(at);
+    }
+
+    /// Asks the members that have never reported for their reports.
+    fn greet(&mut self, at: Instant) {
+        let Replication {
+            reports, greetings, ..
+        } = &mut self.copies;
+        let unknown = self.node.others();
+        let unknown = unknown.filter(|other| other.member && !reports.contains_key(&other.node));
+        let mut due = Vec::new();
+        for other in unknown {
+            let first = (other.life, at, FIRST_GREETING_PAUSE);
+            let known = greetings.get(&other.node).filter(|one| one.0 == other.life);
+            let (life, due_at, pause) = known.copied().unwrap_or(first);
+            if at >= due_at {
+                greetings.insert(other.node, (life, at + pause, pause.saturating_mul(4)));
+                due.push(other.node);
+            }
+        }
+        for node in due {
+            self.send_reports_to(node);
         }
     }
 

@@ -14,6 +14,7 @@ mod witnesses;
 use super::people::{Waiting, Whom};
 use super::{Fate, Places, Plan, Seat, ServeError, Service, clock, telling};
 use crate::host::now;
+use crate::service::documents::MachineVersion;
 use crate::service::events::Journal;
 use crate::service::hosted::{Caller, DiskName, HostKind, HostedUnit, Label, Probes, Server};
 use crate::service::identity::Identity;
@@ -219,6 +220,27 @@ impl Service {
             groups,
             absorbed: None,
         }
+    }
+
+    /// The programs of the witnesses, from their answers to this node's probes.
+    pub(super) fn witness_versions(&self) -> Vec<MachineVersion> {
+        let hosts = self.hosts().all.into_iter();
+        let witnesses = hosts.filter(|one| one.node.is_none()).map(|one| {
+            let (probes, key) = (&self.hosting.probes, one.disk.fingerprint);
+            let build = probes.build(key);
+            let level = build.as_ref().map(|build| build.level().number());
+            let build = build.unwrap_or_default();
+            MachineVersion {
+                name: one.disk.host,
+                is_witness: true,
+                reachable: probes.responds(key),
+                level,
+                version: build.version,
+                commit: build.commit,
+                old_monitor_groups: Vec::new(),
+            }
+        });
+        witnesses.collect()
     }
 
     pub(super) fn hosted_disks(&self) -> HostedDisks {

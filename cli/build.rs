@@ -1,0 +1,34 @@
+//! Passes the commit of the checkout to the program, as `QCTL_COMMIT`.
+//!
+//! A build from a source archive can set that variable itself. Without both, the commit is unknown.
+
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed=QCTL_COMMIT");
+    if std::env::var_os("QCTL_COMMIT").is_some() {
+        return;
+    }
+    // An archive that was unpacked inside another repository must not report that one's commit.
+    if git(&["ls-files", "--error-unmatch", "build.rs"]).is_none() {
+        return;
+    }
+    // `logs/HEAD` grows with every commit and checkout. Cargo would always rerun for a missing file.
+    for name in ["HEAD", "logs/HEAD"] {
+        let path = git(&["rev-parse", "--git-path", name]);
+        if let Some(path) = path.filter(|path| Path::new(path).exists()) {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    if let Some(commit) = git(&["rev-parse", "--short=8", "HEAD"]) {
+        println!("cargo::rustc-env=QCTL_COMMIT={commit}");
+    }
+}
+
+fn git(args: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(args).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| text.trim().to_owned())
+}

@@ -1,0 +1,159 @@
+//! `qctl cluster upgrade`, and the notes of an unfinished upgrade on other pages.
+
+use super::change::Change;
+use super::host::{Host, LOOK_MAX};
+use crate::Context;
+use crate::exit::{Exit, Failure};
+use crate::output::Report;
+use quorum::service::documents::Versions;
+use quorum::service::requests::{GetVersions, UpgradeCluster};
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// `qctl cluster upgrade`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Install the new qctl on every node and witness first. Until the level is raised,
+the cluster works by the old rules and any machine can go back to the old qctl.
+Afterwards an older qctl cannot take part. No group restarts.
+
+Examples:
+  qctl cluster upgrade          prints the plan, and ends with 107
+  qctl cluster upgrade --yes")]
+pub(super) struct Args {
+    /// Do it; without this the plan is printed and nothing is changed
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    change: Change,
+}
+
+impl Args {
+    /// Prints the plan, or raises the level.
+    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        let host = &self.change.host;
+        let plan = Plan(
+            host.ask(&GetVersions::default(), LOOK_MAX)
+                .map_err(explain)?,
+        );
+        let is_done = plan.0.level >= plan.0.newest_level;
+        if is_done && !self.yes || self.change.is_dry_run() && (is_done || plan.0.upgrade_pending) {
+            context.output.report(&plan)?;
+            return Ok(Exit::Done);
+        }
+        // The service refuses with the first obstacle, or else for the missing consent.
+        let request = if self.yes {
+            UpgradeCluster::confirmed()
+        } else {
+            UpgradeCluster::default()
+        };
+        let made = self.change.make(context, &request);
+        made.map_err(|why| {
+            if why.exit == Exit::Unsafe {
+                why.with(plan)
+            } else {
+                why
+            }
+        })
+    }
+}
+
+/// A service of level 1 does not know the request.
+fn explain(why: Failure) -> Failure {
+    if why.exit != Exit::Usage {
+        return why;
+    }
+    let message = "this node's service still runs qctl 0.1.2 or older";
+    Failure::new(
+        Exit::Unsafe,
+        message,
+        "systemctl restart qctl   (no group stops)",
+    )
+}
+
+struct Plan(Versions);
+
+impl Report for Plan {
+    fn schema(&self) -> &'static str {
+        "cluster-upgrade"
+    }
+
+    fn json(&self) -> Value {
+        json!({ "versions": self.0 })
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        let Versions {
+            level,
+            newest_level,
+            machines,
+            ..
+        } = &self.0;
+        let width = machines.iter().map(|one| one.name.len()).max().unwrap_or(0);
+        for (line, machine) in machines.iter().enumerate() {
+            let heading = if line == 0 { "MACHINES" } else { "" };
+            let (name, version) = (&machine.name, machine.label());
+            write!(page, "{heading:<10}{name:<width$}  {version}")?;
+            if let Some(level) = machine.level {
+                write!(page, ", level {level}")?;
+            }
+            for (applies, word) in [
+                (machine.is_witness, "witness"),
+                (!machine.reachable, "unreachable"),
+            ] {
+                if applies {
+                    write!(page, ", {word}")?;
+                }
+            }
+            writeln!(page)?;
+        }
+        if level >= newest_level {
+            return writeln!(page, "LEVEL     {level}, the newest that this node knows");
+        }
+        writeln!(page, "LEVEL     {level} -> {newest_level}")?;
+        writeln!(
+            page,
+            "          No group restarts. This cannot be undone: an older qctl can no longer take part."
+        )
+    }
+}
+
+/// A page that ends with the unfinished parts of an upgrade, if there are any.
+pub(super) struct WithVersions<R>(R, Option<Versions>);
+
+impl<R> WithVersions<R> {
+    /// A service of level 1 does not know the request, and the page stays as it is.
+    pub(super) fn new(page: R, host: &Host) -> Self {
+        let versions = host.ask(&GetVersions::default(), LOOK_MAX).ok();
+        Self(page, versions.filter(|versions| !versions.notes.is_empty()))
+    }
+}
+
+impl<R: Report> Report for WithVersions<R> {
+    fn schema(&self) -> &'static str {
+        self.0.schema()
+    }
+
+    fn json(&self) -> Value {
+        let mut document = self.0.json();
+        if let Some(versions) = &self.1 {
+            document["versions"] = json!(versions);
+        }
+        document
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        self.0.text(page)?;
+        let notes = self.1.iter().flat_map(|versions| &versions.notes);
+        for (line, note) in notes.enumerate() {
+            let heading = if line == 0 {
+                "\nUPGRADE   "
+            } else {
+                "          "
+            };
+            writeln!(page, "{heading}{}", note.text)?;
+            writeln!(page, "          next: {}", note.next)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! `qctl version`: this program's version, commit and protocol level.
+
+use crate::Context;
+use crate::exit::{Exit, Failure};
+use crate::output::Report;
+use quorum_core::level::Level;
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// The commit that this program was built from; see `build.rs`.
+pub(crate) const COMMIT: Option<&str> = option_env!("QCTL_COMMIT");
+
+/// `qctl version`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Examples:
+  qctl version            this program
+  qctl cluster upgrade    the programs that the machines of the cluster run")]
+pub(crate) struct Args {}
+
+impl Args {
+    /// Prints the version.
+    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        context.output.report(&self)?;
+        Ok(Exit::Done)
+    }
+}
+
+impl Report for Args {
+    fn schema(&self) -> &'static str {
+        "version"
+    }
+
+    fn json(&self) -> Value {
+        json!({
+            "version": env!("CARGO_PKG_VERSION"),
+            "commit": COMMIT,
+            "level": Level::NEWEST.number(),
+        })
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        writeln!(page, "qctl {}", env!("CARGO_PKG_VERSION"))?;
+        writeln!(page, "commit {}", COMMIT.unwrap_or("unknown"))?;
+        writeln!(page, "protocol level {}", Level::NEWEST)
+    }
+}

@@ -1,0 +1,46 @@
+//! The record that raises the cluster's [protocol level](crate::level).
+
+use super::code;
+use super::judge::{Judge, Judged, refuse};
+use crate::level::{FINGERPRINT_PREFIX, Level};
+use crate::views::{Edit, key};
+
+impl Judge<'_> {
+    pub(super) fn raise_level(&self, level: Level) -> Judged {
+        if self.views().cluster.has_level(level) {
+            return Ok(Vec::new());
+        }
+        if level > Level::NEWEST {
+            let text = format!(
+                "the owner's qctl knows only protocol level {}. Upgrade it first",
+                Level::NEWEST
+            );
+            return Err(refuse(code::REFUSED, text));
+        }
+        let mut edit = self.edit();
+        edit.set(key(&["cluster", "level"]), i64::from(level.number()));
+        for node in self.views().nodes.values() {
+            if let Some(fingerprint) = &node.fingerprint {
+                self.write_fingerprint(&mut edit, level, &node.name, fingerprint)?;
+            }
+        }
+        Ok(edit.into_effects())
+    }
+
+    /// Stores a node's fingerprint in the form of this level.
+    pub(super) fn write_fingerprint(
+        &self,
+        edit: &mut Edit<'_>,
+        level: Level,
+        node: &str,
+        fingerprint: &str,
+    ) -> Judged<()> {
+        let prefix = if level > Level::ONE {
+            FINGERPRINT_PREFIX
+        } else {
+            ""
+        };
+        let stored = format!("{prefix}{fingerprint}");
+        self.typed(edit, &["nodes", node, "fingerprint"], &stored)
+    }
+}

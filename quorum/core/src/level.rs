@@ -1,0 +1,116 @@
+//! Protocol levels: which rules all nodes of a cluster follow.
+//!
+//! Every program has a level, and sends it with each datagram. The cluster's level is in the
+//! database. A rule that an older program would misunderstand applies only from the level that
+//! introduces it, and an operator raises the cluster's level once every machine has the new one.
+//!
+//! | level | first version | what it adds |
+//! |---|---|---|
+//! | 1 | 0.1.1 | |
+//! | 2 | 0.1.3 | nodes report their level and version |
+//!
+//! Invariants:
+//! * the cluster's level never falls;
+//! * nodes ignore the datagrams of a program below the cluster's level, so it gets no lease;
+//! * a program below the cluster's level gives up the quorum disk as soon as it has read the log.
+//!
+//! Programs of level 1 do not read the level. To keep them out, the record that leaves level 1
+//! puts [`FINGERPRINT_PREFIX`] before every node's fingerprint. Such a program then does not find
+//! its own key in the database, and acts like an evicted node.
+
+use crate::change::code;
+use crate::database::Refusal;
+use crate::views::Cluster;
+use minicbor::{Decode, Encode};
+use std::fmt;
+
+/// What precedes each stored fingerprint above level 1.
+pub const FINGERPRINT_PREFIX: &str = "level2:";
+
+/// A protocol level.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Level(#[n(0)] u32);
+
+impl Level {
+    /// The level of every program that reports none.
+    pub const ONE: Self = Self(1);
+    /// The level of version 0.1.3.
+    pub const TWO: Self = Self(2);
+    /// The level of this program, at which a new cluster starts.
+    pub const NEWEST: Self = Self::TWO;
+
+    /// The level with this number. Zero counts as level 1.
+    #[must_use]
+    pub const fn new(number: u32) -> Self {
+        Self(if number == 0 { 1 } else { number })
+    }
+
+    /// The level's number.
+    #[must_use]
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+}
+
+impl Default for Level {
+    fn default() -> Self {
+        Self::ONE
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Cluster {
+    /// Whether the rules of this level are in force.
+    #[must_use]
+    pub fn has_level(&self, level: Level) -> bool {
+        Level::new(self.level) >= level
+    }
+
+    /// Checks that a feature may be used. `feature` is its name as the operator typed it.
+    ///
+    /// # Errors
+    /// A refusal that names `qctl cluster upgrade`, if the cluster is below this level.
+    pub fn require_level(&self, level: Level, feature: &str) -> Result<(), Refusal> {
+        if self.has_level(level) {
+            return Ok(());
+        }
+        Err(Refusal {
+            code: code::REFUSED,
+            text: format!(
+                "{feature} needs protocol level {level}, and the cluster is at level {}. \
+                 Install this version on every machine, then run: qctl cluster upgrade",
+                Level::new(self.level)
+            ),
+        })
+    }
+}
+
+/// A stored fingerprint without its [prefix](FINGERPRINT_PREFIX).
+#[must_use]
+pub fn plain_fingerprint(stored: &str) -> &str {
+    stored.strip_prefix(FINGERPRINT_PREFIX).unwrap_or(stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cluster, Level};
+
+    #[test]
+    fn a_feature_above_the_clusters_level_is_refused_with_the_upgrade_command() {
+        let at = |level| Cluster {
+            level,
+            ..Cluster::default()
+        };
+        let refusal = at(1).require_level(Level::TWO, "--example").unwrap_err();
+        assert!(refusal.text.starts_with("--example needs protocol level 2"));
+        assert!(refusal.text.ends_with("qctl cluster upgrade"));
+        assert_eq!(at(2).require_level(Level::TWO, "--example"), Ok(()));
+        assert_eq!(at(0).require_level(Level::ONE, "--example"), Ok(()));
+    }
+}

@@ -1,0 +1,65 @@
+//! The [protocol levels](crate::level) of the other nodes' programs.
+
+use super::{Node, Now};
+use crate::change::{Verb, code};
+use crate::database::Refusal;
+use crate::ids::NodeNumber;
+use crate::level::Level;
+use crate::membership::Datagram;
+
+impl Node {
+    /// Handles a datagram from a program of this level. Below the cluster's level, only the level
+    /// is noted.
+    pub fn datagram_at_level(
+        &mut self,
+        now: Now,
+        from: NodeNumber,
+        datagram: &Datagram,
+        level: Level,
+    ) {
+        if datagram.cluster == self.cluster {
+            self.levels.insert(from, level);
+        }
+        if level >= Level::new(self.views().cluster.level) {
+            self.membership.received(now.at, from, datagram);
+        }
+        // A member is woken by its owner, and its own timer may never come.
+        self.count_memory(now);
+        self.settle(now);
+    }
+
+    /// The level that a node's program reported last, or `None` if this service has never heard it.
+    #[must_use]
+    pub fn level_of(&self, node: NodeNumber) -> Option<Level> {
+        if node == self.me {
+            return Some(Level::NEWEST);
+        }
+        self.levels.get(&node).copied()
+    }
+
+    /// The owner's objection to a change that raises the level: every node must be a member and
+    /// have that level. It judges by the newest database, so a node that is being admitted counts.
+    pub(super) fn objection_to_level(&mut self, verb: &Verb) -> Option<Refusal> {
+        let Verb::RaiseLevel { level } = *verb else {
+            return None;
+        };
+        let views = self.local_copy.ordering()?.newest().views().clone();
+        if views.cluster.has_level(level) {
+            return None;
+        }
+        let others = views.nodes.values();
+        let mut others = others.filter(|node| node.number != self.me && !node.evicted);
+        let text = others.find_map(|node| {
+            let (name, mut peers) = (&node.name, self.membership.others());
+            if !peers.any(|peer| peer.node == node.number && peer.member) {
+                return Some(format!(
+                    "{name} is offline, so its version is unknown. Start it, or evict it"
+                ));
+            }
+            (self.level_of(node.number) < Some(level))
+                .then(|| format!("{name} runs an older qctl. Upgrade it first"))
+        })?;
+        let code = code::REFUSED;
+        Some(Refusal { code, text })
+    }
+}

@@ -1,0 +1,65 @@
+//! Which programs the machines of a cluster run.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The cluster's protocol level, and the program of each machine.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Versions {
+    /// The cluster's protocol level.
+    pub level: u32,
+    /// The level of the answering node's program, to which `cluster upgrade` raises the cluster.
+    pub newest_level: u32,
+    /// The machines run different programs.
+    pub mixed: bool,
+    /// Every machine has the newest level, and the cluster does not use it yet.
+    pub upgrade_pending: bool,
+    /// Nodes, then witnesses.
+    pub machines: Vec<MachineVersion>,
+    /// What an operator should know. Empty unless an upgrade is unfinished.
+    pub notes: Vec<VersionNote>,
+}
+
+/// The program of a node or a witness, as it last reported it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct MachineVersion {
+    /// The machine's name.
+    pub name: String,
+    /// It is a witness, not a node.
+    pub is_witness: bool,
+    /// The answering node is in contact with it.
+    pub reachable: bool,
+    /// The protocol level of its program; none if it has not been heard.
+    pub level: Option<u32>,
+    /// Its version. Programs of level 1 report none.
+    pub version: Option<String>,
+    /// The commit that its program was built from, if that is known.
+    pub commit: Option<String>,
+    /// The groups on it that still run under the monitor of a previously installed program.
+    pub old_monitor_groups: Vec<String>,
+}
+
+impl MachineVersion {
+    /// The version for display, such as `0.1.3 (1a2b3c4d)`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        match (&self.version, &self.commit, self.level) {
+            (Some(version), Some(commit), _) => format!("{version} ({commit})"),
+            (Some(version), None, _) => version.clone(),
+            (None, _, Some(1)) => "0.1.2 or older".to_owned(),
+            (None, ..) => "unknown".to_owned(),
+        }
+    }
+}
+
+/// An unfinished part of an upgrade.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct VersionNote {
+    /// What is unfinished.
+    pub text: String,
+    /// How to finish it.
+    pub next: String,
+}
