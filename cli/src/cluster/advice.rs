@@ -1,5 +1,6 @@
 //! What is wrong with a cluster in one line, and what to do about it: the first and the last lines of `qctl status`.
 
+use super::quorum_advice::{self, is_missed};
 use super::status::fault;
 use quorum::service::node::{Group, Status};
 
@@ -69,20 +70,21 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
         )];
     }
     if status.owner.is_none() {
-        steps.push(format!(
-            "qctl disk show {disk}   (does it answer, and who holds it?)"
-        ));
+        steps = quorum_advice::without_owner(status);
+        if !steps.is_empty() {
+            return steps;
+        }
     }
     if status.is_behind() {
         steps.push("the same command in a moment, or on another node".to_owned());
     }
-    steps.extend(super::disk_set::next_steps(status));
+    steps.extend(quorum_advice::with_owner(status));
     let is_stopped = |group: &&Group| group.wanted && group.state == "stopped";
     if status.groups.iter().any(|group| is_stopped(&group)) {
         steps.push("qctl cluster start   (the whole cluster was stopped)".to_owned());
     }
     let missed = status.nodes.iter();
-    for node in missed.filter(|node| node.state == "offline" && !node.leaving) {
+    for node in missed.filter(|node| is_missed(node)) {
         let name = &node.name;
         steps.push(format!(
             "start {name}, or on it: qctl cluster start. If it is gone for good: qctl node evict {name} --yes"

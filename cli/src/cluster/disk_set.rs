@@ -10,7 +10,6 @@ use crate::Context;
 use crate::disk::plan::{Consent, OVER_CONTENT};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{BAD, GOOD, Report};
-use crate::words::quoted;
 use quorum::service::node::{DiskSet, SetDisk, Status};
 use quorum::service::requests::{NewDisk, SeeDisk, WantDisks};
 use quorum_core::views;
@@ -404,19 +403,6 @@ pub(super) fn summary(set: &DiskSet) -> String {
     }
 }
 
-/// What to do about disks that do not respond.
-pub(super) fn next_steps(status: &Status) -> impl Iterator<Item = String> {
-    let disks = status.disks.iter().flat_map(|set| &set.list);
-    disks.filter(|one| one.state == "not-responding").map(|one| {
-        let disk = quoted(short(&one.disk));
-        if one.counts {
-            format!("bring {disk} back. If it is gone for good: qctl cluster disk replace {disk} NEW")
-        } else {
-            format!("bring {disk} back. If it is gone for good: qctl cluster disk remove {disk}")
-        }
-    })
-}
-
 struct Set {
     cluster: String,
     owner: Option<String>,
@@ -459,10 +445,7 @@ impl Report for Set {
         write!(page, "{GOOD}{word:10}{GOOD:#}{}", summary(&self.disks))?;
         match &self.owner {
             Some(owner) => writeln!(page, "; held by {owner}"),
-            None => writeln!(
-                page,
-                "; {BAD}nobody owns them{BAD:#}, so this is what was known last"
-            ),
+            None => writeln!(page, "; {BAD}nobody owns them{BAD:#}"),
         }?;
         lines(&self.disks, page)
     }

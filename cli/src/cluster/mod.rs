@@ -27,7 +27,7 @@
 //! | [`app`] | what a script that runs as a group learns about itself |
 //! | [`alert`], [`report`], [`destroy`] | who is notified of events; one file for support; the end of a cluster |
 //! | [`moments`], [`printed`], [`scripts`] | times of events; the output of failed commands; scripts of several lines |
-//! | [`advice`] | what to do about what is wrong |
+//! | [`advice`], [`quorum_advice`] | what to do about what is wrong |
 //!
 //! Every verb but `serve`, `create` and `join` asks the service of its own node over a Unix socket, and prints what that
 //! returns.
@@ -65,6 +65,7 @@ mod parts;
 mod place;
 pub(crate) mod plan;
 mod printed;
+mod quorum_advice;
 mod recover;
 mod remote;
 mod report;

@@ -45,7 +45,8 @@ const LAST_GRACE: Duration = Duration::from_secs(60);
 pub(super) fn shut_down(change: &Change, context: &mut Context) -> Result<Exit, Failure> {
     let socket = change.host.places().monitor();
     match leave(&change.host, &socket) {
-        Ok(()) => context
+        Ok(Some(warning)) => context.output.message(&warning),
+        Ok(None) => context
             .output
             .message("this machine has left the cluster, and its groups with it"),
         Err(why) => context
@@ -64,18 +65,17 @@ pub(super) fn shut_down(change: &Change, context: &mut Context) -> Result<Exit, 
 }
 
 /// Has the cluster take the groups away, and this node leave. Whoever starts its service brings it back. Else it says why not.
-fn leave(host: &Host, monitors: &Path) -> Result<(), String> {
+fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
     let asked = host.clone();
     let (answered, answer) = channel();
     // Nobody waits for this thread when the cluster does not answer.
     std::thread::spawn(move || answered.send(ask_to_leave(&asked)));
     let began = Instant::now();
     let (mut stopped_at, mut told_at) = (began, None);
-    loop {
+    let warning = loop {
         match answer.recv_timeout(LOOK) {
-            Ok(Err(why)) => return Err(why),
-            Ok(Ok(())) => break,
-            Err(RecvTimeoutError::Disconnected) => break,
+            Ok(left) => break left?,
+            Err(RecvTimeoutError::Disconnected) => break None,
             Err(RecvTimeoutError::Timeout) => {}
         }
         if is_stopping(monitors) {
@@ -88,7 +88,7 @@ fn leave(host: &Host, monitors: &Path) -> Result<(), String> {
             told_at = Some(Instant::now());
             extend(PATIENCE);
         }
-    }
+    };
     // Whoever gets the quorum disk from this machine need not wait for it.
     let since = Instant::now();
     while since.elapsed() < HAND_OVER_MAX
@@ -96,14 +96,19 @@ fn leave(host: &Host, monitors: &Path) -> Result<(), String> {
     {
         std::thread::sleep(LOOK);
     }
-    Ok(())
+    Ok(warning)
 }
 
-fn ask_to_leave(host: &Host) -> Result<(), String> {
+/// Returns a warning if the other nodes cannot do without this one.
+fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
     let status = host.status().map_err(|why| why.message)?;
     let node = status.seen_by.clone();
     let left = host.change(&LeaveNode { node }, WHY, LEAVE_MAX);
-    let left = left.map(drop).map_err(|why| why.message);
+    // The node has left even if the others then lack a quorum, and a shutdown cannot be refused.
+    let left = match left {
+        Err(why) if why.exit == Exit::No => Ok(Some(why.message)),
+        left => left.map(|_| None).map_err(|why| why.message),
+    };
     let (held, others) = groups_here(&status);
     if left.is_ok() || held.is_empty() {
         return left;
@@ -117,7 +122,7 @@ fn ask_to_leave(host: &Host) -> Result<(), String> {
             });
         }
     });
-    Ok(())
+    Ok(None)
 }
 
 /// Those of this machine that people hold, and the others.

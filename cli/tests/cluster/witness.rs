@@ -185,3 +185,57 @@ fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
     world.run("a", &["witness", "remove", "c"]).done();
     settles_on(&world, "a", &["a"]);
 }
+
+#[test]
+fn forecasts_guards_and_advice_count_a_lost_witness() {
+    let world = two_nodes();
+    join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
+    world.create_witness("a", "web").done();
+    world.run("a", &["group", "move", "web", "a"]).done();
+    settles_on(&world, "a", &["a", "b", "c"]);
+    let next = || world.run("a", &["status"]).document["groups"][0]["next"].take();
+    until("a failover target", || (next() == "b").then_some(()));
+
+    world.kill_host("c");
+    until("no failover target", || next().is_null().then_some(()));
+    for node in ["a", "b"] {
+        let plan = world.run("a", &["plan", "node-fails", node]).done();
+        let web = &plan["groups"][0];
+        assert!(web["to"].is_null(), "{plan}");
+        assert!(web["why"].to_string().contains("no quorum"), "{plan}");
+    }
+    let dry_run = world.run("a", &["node", "pause", "b", "--dry-run"]).done();
+    assert!(
+        dry_run.to_string().contains("stop every group"),
+        "{dry_run}"
+    );
+    let paused = world.run("a", &["node", "pause", "b"]);
+    assert_eq!(paused.code, 36, "{:#}", paused.document);
+    assert_eq!(paused.document["error"]["outcome"], "done");
+
+    world.kill_host("b");
+    let status = until("the lost quorum to be reported", || {
+        let status = world.run("a", &["status"]).document;
+        let is_reported = status["problems"][0]
+            .to_string()
+            .contains("no quorum without b and c");
+        (is_reported && status["role"] == "seeking").then_some(status)
+    });
+    let states = status["disks"]["list"].as_array().unwrap().iter();
+    let mut states: Vec<&str> = states.map(|disk| disk["state"].as_str().unwrap()).collect();
+    states.sort_unstable();
+    assert_eq!(states, ["not-responding", "not-responding", "unknown"]);
+    let page = world.text("a", "status");
+    let steps: Vec<&str> = page.split_once("NEXT").unwrap().1.lines().collect();
+    let [first, second] = steps[..] else {
+        panic!("{page}")
+    };
+    assert_eq!(first.trim(), "start or reconnect b and c");
+    let (condition, command) = second.split_once(": qctl ").unwrap();
+    assert!(condition.contains("b is off and will be emptied"), "{page}");
+    let mut command: Vec<&str> = command.split(' ').collect();
+    world.run("a", &command).refused(107, "would give up");
+    command.push("--yes");
+    world.run("a", &command).done();
+    assert!(world.runs_on("web").starts_with("a "));
+}

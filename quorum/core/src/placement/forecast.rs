@@ -186,7 +186,7 @@ pub fn if_its_node_fails(
 }
 
 /// The groups that run, each with its node.
-fn running(database: &Database, seen: &Seen) -> BTreeMap<String, String> {
+pub(super) fn running(database: &Database, seen: &Seen) -> BTreeMap<String, String> {
     let running = database.views().groups.values();
     let running =
         running.filter_map(|group| Some((group.name.clone(), runs_on(group, seen)?.into())));

@@ -28,6 +28,7 @@ mod seen;
 mod standing;
 mod supposed;
 mod together;
+mod votes;
 mod waits;
 
 pub use candidates::{Obstacle, avoided};
@@ -37,6 +38,7 @@ pub use guards::{Guard, Guards};
 pub use room::{capacity, taken};
 pub use seen::{Clock, FailureSeen, GroupSeen, NodeSeen, Seen, needed_for};
 pub use standing::{Standing, State, Wait, leaves, standing, state_of};
+pub use votes::{NoQuorum, Votes};
 
 use crate::database::{Database, Effect, Key};
 use crate::ids::Position;

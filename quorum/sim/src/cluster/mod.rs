@@ -26,6 +26,7 @@
 //! | every single fault at every moment | `one_fault` |
 //! | a guest that migrates | `guests` |
 //! | what a change, a join and a failover cost | `growth` |
+//! | forecasts, compared with the failures that they predict | `forecasts` (tests) |
 //! | what must hold | `checkers` |
 //! | worlds as text | `script` (feature) |
 //! | what a node becomes, and how often | `transitions` |
@@ -40,6 +41,8 @@ mod counts;
 mod disks;
 mod faults;
 mod first;
+#[cfg(test)]
+mod forecasts;
 mod growth;
 mod guests;
 mod host;

@@ -88,6 +88,7 @@ pub struct SetDisk {
     /// Its world-wide name.
     pub wwid: String,
     /// `current`, `catching-up`, `not-responding` or `spare`, as the owner has last reported it.
+    /// Without an owner: `unknown`, or `not-responding` for a hosted disk that this node cannot reach.
     pub state: String,
     /// It has a vote.
     pub counts: bool,

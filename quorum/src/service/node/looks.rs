@@ -1,7 +1,7 @@
 //! What is only looked at: this node answers at once, from what it knows.
 
 use super::people::only_root;
-use super::{Service, clock, networks, secrets, view};
+use super::{Service, Status, clock, networks, secrets, view};
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{
     ExportConfig, GetAccess, GetCheck, GetConfig, GetEvents, GetHostedDisks, GetMetrics,
@@ -10,6 +10,7 @@ use crate::service::requests::{
 };
 use quorum_core::change::code;
 use quorum_core::ids::Position;
+use quorum_core::node::Now;
 use quorum_core::placement::WhatIf;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -65,23 +66,25 @@ impl Service {
     }
 
     fn show_status(&self, ask: Ask) {
-        let now = clock();
-        let (node, seat, proof) = (
-            self.node.picture(),
-            self.seat.clone(),
-            self.disks.custody.proof(),
-        );
-        let (mut troubles, sees_secrets) = (self.troubles(), ask.who.is_operator());
-        troubles.extend(self.hosted_troubles());
-        troubles.extend(self.copy_troubles());
-        troubles.extend(self.version_troubles());
+        let (status, sees_secrets) = (self.status(clock()), ask.who.is_operator());
         ask.reply.look(move || {
-            let mut status = view::status(&node, &seat, now, proof, troubles);
+            let mut status = status();
             if !sees_secrets {
                 secrets::hide_in_status(&mut status);
             }
             status
         });
+    }
+
+    /// Returns the work of making the status, for another thread.
+    pub(super) fn status(&self, now: Now) -> impl FnOnce() -> Status + Send + use<> {
+        let (node, seat) = (self.node.picture(), self.seat.clone());
+        let (proof, votes) = (self.disks.custody.proof(), self.votes());
+        let mut troubles = self.troubles();
+        troubles.extend(self.hosted_troubles());
+        troubles.extend(self.copy_troubles());
+        troubles.extend(self.version_troubles());
+        move || view::status(&node, &seat, now, proof, &votes, troubles)
     }
 
     fn show_config(&self, ask: Ask, above: String) {
@@ -147,17 +150,11 @@ impl Service {
             Err(Problem::new(code::USAGE, what, next))
         };
         match supposed {
-            Ok((text, WhatIf::NodeFails(failing)))
-                if self
-                    .decides_alone()
-                    .is_some_and(|disk| disk.host == failing) =>
-            {
-                ask.reply.answer(self.plan_without_decider(text, &failing));
-            }
             Ok((text, what)) => {
                 let (node, times, now) = (self.node.picture(), self.times, clock());
+                let votes = self.votes();
                 ask.reply
-                    .look(move || view::plan(&node, &times, now, text, &what));
+                    .look(move || view::plan(&node, &times, now, &votes, text, &what));
             }
             Err(problem) => ask.reply.fail(problem),
         }

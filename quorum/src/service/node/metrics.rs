@@ -2,7 +2,7 @@
 
 pub use crate::service::documents::Metrics;
 
-use super::{Service, view};
+use super::Service;
 use quorum_core::node::Now;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,15 +10,11 @@ use std::time::Duration;
 impl Service {
     /// What finds them out, on any thread.
     pub(super) fn metrics(&self, now: Now) -> impl FnOnce() -> Metrics + Send + use<> {
-        let (node, seat, troubles) = (
-            self.node.picture(),
-            self.seat.clone(),
-            self.disks.troubles(),
-        );
+        let (status, lease) = (self.status(now), self.node.lease());
         let (proof, disk_round) = (self.disks.custody.proof(), self.disks.slowest_round());
         move || {
-            let status = view::status(&node, &seat, now, proof, troubles);
-            let left = node.lease().runs_until.saturating_since(now.at);
+            let status = status();
+            let left = lease.runs_until.saturating_since(now.at);
             let states = ["online", "paused", "offline"];
             let mut metrics = Metrics {
                 quorate: status.owner.is_some(),

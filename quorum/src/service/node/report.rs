@@ -1,7 +1,7 @@
 //! The report for support: what every node knows, in one document that may leave the site.
 
 use super::canvass::{Question, Replies};
-use super::{Service, clock, secrets, view};
+use super::{Service, clock, secrets};
 use crate::service::admin::Ask;
 use crate::service::events::time_text;
 use crate::service::requests::SupportReport;
@@ -28,16 +28,12 @@ impl Service {
     /// Returns the work of making this node's part, for another thread.
     pub(super) fn own_report(&self) -> impl FnOnce() -> Value + Send + use<> {
         let now = clock();
-        let (node, seat, proof) = (
-            self.node.picture(),
-            self.seat.clone(),
-            self.disks.custody.proof(),
-        );
-        let (troubles, metrics, times) = (self.troubles(), self.metrics(now), self.times);
+        let seat = self.seat.clone();
+        let (status, metrics, times) = (self.status(now), self.metrics(now), self.times);
         let (mut reader, journal_trouble) = (self.journal.reader(0), self.journal.trouble());
         let up_for = now.at.saturating_since(self.started);
         move || {
-            let mut status = view::status(&node, &seat, now, proof, troubles);
+            let mut status = status();
             // The configuration has them, without secrets.
             let groups = status.groups.iter_mut();
             for resource in groups.flat_map(|group| group.resources.values_mut()) {

@@ -12,7 +12,7 @@ use crate::service::events::time_text;
 use quorum_core::Instant;
 use quorum_core::membership::Role;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{self, Seen, Standing, State, WhatIf};
+use quorum_core::placement::{self, Seen, Standing, State, Votes, WhatIf};
 use quorum_core::resource;
 use quorum_core::times::ClusterTimes;
 use std::collections::BTreeMap;
@@ -31,6 +31,7 @@ pub(super) fn status(
     seat: &Seat,
     now: Now,
     proof: Option<Instant>,
+    votes: &Votes,
     troubles: Vec<String>,
 ) -> Status {
     let role = node.role(now.at);
@@ -44,7 +45,7 @@ pub(super) fn status(
         .map(str::to_owned);
     let seen = node.seen(now.at);
     let nodes = nodes(node, &seen, now, owner.as_deref());
-    let groups = groups(node, &seen, now);
+    let mut groups = groups(node, &seen, now);
     let mut problems = troubles;
     if node.has_left() {
         let text = format!(
@@ -59,12 +60,21 @@ pub(super) fn status(
         } else {
             ""
         };
+        let has_set = node.views().cluster.disks.is_some();
+        let unheld = || "no quorum: no node holds a majority of the quorum disks".to_owned();
+        let lack = votes.now().map(|lack| lack.to_string());
+        problems.splice(0..0, lack.or_else(|| has_set.then(unheld)));
         problems.push(format!("nobody owns the quorum disk{goes_on}"));
     } else if node.lease().acts_until == Instant::ZERO {
         problems.push(Status::BEHIND.to_owned());
     }
     let set = node.views().cluster.disks.as_ref();
-    problems.extend(set.into_iter().flat_map(super::disks::problems));
+    let current = set.filter(|_| owner.is_some());
+    problems.extend(current.into_iter().flat_map(super::disks::problems));
+    let disks = match current {
+        Some(set) => Some(super::disks::document(set)),
+        None => set.map(|set| super::disks::document_without_owner(set, votes)),
+    };
     // Whoever has just booted says more about that.
     if node.hears_nobody_by_itself() && !node.waits_for_link() && nodes.len() > 1 {
         problems.push(CUT_OFF.to_owned());
@@ -88,6 +98,16 @@ pub(super) fn status(
             _ => problems.push(format!("{} {}", group.name, group.why)),
         }
     }
+    // The cause is among the problems already, or is a cluster of two without a witness.
+    for one in nodes
+        .iter()
+        .filter(|one| votes.without(&one.name).is_some())
+    {
+        let there = groups
+            .iter_mut()
+            .filter(|group| group.node.as_ref() == Some(&one.name));
+        there.for_each(|group| group.next = None);
+    }
     let broken = node.views().broken.iter();
     problems.extend(broken.map(ToString::to_string));
     Status {
@@ -109,7 +129,7 @@ pub(super) fn status(
             wwid: super::disks::wwid_of(seat, &node.views().cluster),
             proof_age_ms: proof.map(|proof| ms(now.at.saturating_since(proof))),
         },
-        disks: set.map(super::disks::document),
+        disks,
         nodes,
         groups,
         hold: node.views().cluster.held_until_ms.map(|until| Hold {
@@ -317,12 +337,13 @@ pub(super) fn plan(
     node: &Node,
     times: &ClusterTimes,
     now: Now,
+    votes: &Votes,
     text: String,
     what: &WhatIf,
 ) -> Plan {
     let lease_is_over = ms(times.elsewhere(times.lease) + times.stop(true));
     let seen = node.seen(now.at);
-    let forecast = placement::forecast(node.copy().database(), &seen, now.clock, what);
+    let forecast = votes.forecast(node.copy().database(), &seen, now.clock, what);
     let is_absorbed = forecast.fates.iter().all(|fate| fate.to.is_some());
     let is_of_node = matches!(what, WhatIf::NodeFails(_));
     let fates = forecast.fates.into_iter().map(|fate| Fate {

@@ -62,7 +62,7 @@ function problemsOf(status) {
     .map(ofGroup)
     .filter(Boolean);
   const problems = [
-    ...general.map((problem) => ofCluster(status, problem)),
+    ...general.filter((problem) => !problem.startsWith('no quorum')).map((problem) => ofCluster(status, problem)),
     stopped.length && {
       title: 'The whole cluster was stopped',
       since: sinceOf(stopped[0]),
@@ -101,6 +101,16 @@ function overridingProblem(status, general) {
     };
   }
   const cutOff = general.find((problem) => problem.startsWith('no network leads to this machine'));
+  const noQuorum = general.find((problem) => problem.startsWith('no quorum without'));
+  if (noQuorum && !cutOff) {
+    return {
+      title: 'No quorum',
+      since: lastEventAt('suspected', 'disk-ended', 'term-ended'),
+      reason: `There is ${noQuorum}. Start or reconnect the missing machines`,
+      aside: 'If they are gone for good, the command shows how to recover.',
+      command: 'qctl status',
+    };
+  }
   const since = cutOff && lastEventAt('interface-failed');
   return cutOff && { title: `${own} is cut off`, since, reason: cutOff, command: 'qctl network list' };
 }

@@ -27,7 +27,7 @@ mod tests;
 
 pub use finder::DiskNames;
 pub(super) use finder::Finder;
-pub(super) use set::{document, next_loss, problems, sharing, wwid_of};
+pub(super) use set::{document, document_without_owner, next_loss, problems, sharing, wwid_of};
 pub(super) use sight::Sights;
 
 use super::{Letter, Seat, Service, clock, telling};

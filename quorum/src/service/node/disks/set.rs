@@ -1,6 +1,7 @@
 //! What `status`, `plan` and `cluster check` say of a set of quorum disks.
 
 use crate::service::node::{self as documents, Plan, Seat, SetDisk};
+use quorum_core::placement::Votes;
 use quorum_core::views::{Cluster, DiskPlace, DiskSet};
 
 /// The first digits of a world-wide name of type 6 name the maker and, with most makers, the array.
@@ -37,6 +38,25 @@ pub(in crate::service::node) fn document(set: &DiskSet) -> documents::DiskSet {
         changing: !(set.wanted.is_empty() && set.next.is_empty()),
         list: set.all().into_iter().map(disk).collect(),
     }
+}
+
+/// The same while there is no owner to keep the record current: only a failed probe says anything.
+pub(in crate::service::node) fn document_without_owner(
+    set: &DiskSet,
+    votes: &Votes,
+) -> documents::DiskSet {
+    let mut document = document(set);
+    document.may_fail = 0;
+    for disk in &mut document.list {
+        let has_failed = votes.host_responds(&disk.wwid) == Some(false);
+        let state = if has_failed {
+            "not-responding"
+        } else {
+            "unknown"
+        };
+        state.clone_into(&mut disk.state);
+    }
+    document
 }
 
 /// A disk that is lost stops nothing, and needs a person all the same.

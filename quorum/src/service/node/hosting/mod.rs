@@ -5,14 +5,16 @@
 //! |---|---|
 //! | `hosts` | what the database says about these disks |
 //! | `witnesses` | inviting and admitting a witness |
+//! | `votes` | which disks a failure would leave |
 //! | `stopping` | moving the decision away from a node before it is stopped |
 
 mod hosts;
 mod stopping;
+mod votes;
 mod witnesses;
 
 use super::people::{Waiting, Whom};
-use super::{Fate, Places, Plan, Seat, ServeError, Service, clock, telling};
+use super::{Places, Seat, ServeError, Service, clock, telling};
 use crate::host::now;
 use crate::service::documents::MachineVersion;
 use crate::service::events::Journal;
@@ -199,27 +201,6 @@ impl Service {
     pub(super) fn decides_alone(&self) -> Option<DiskName> {
         self.hosting.own.as_ref()?;
         self.hosts().decides_alone().cloned()
-    }
-
-    /// Without the node whose disk decides alone there is no owner, so every lease ends.
-    pub(super) fn plan_without_decider(&self, what: String, node: &str) -> Plan {
-        let fates = self.node.views().groups.values().filter_map(|group| {
-            Some(Fate {
-                group: group.name.clone(),
-                from: Some(group.node()?.to_owned()),
-                to: None,
-                why: Some(format!(
-                    "needs the only quorum disk, which is on {node}; a witness would prevent that (qctl witness --help)"
-                )),
-                after_ms: None,
-            })
-        });
-        let groups = fates.collect();
-        Plan {
-            what,
-            groups,
-            absorbed: None,
-        }
     }
 
     /// The programs of the witnesses, from their answers to this node's probes.

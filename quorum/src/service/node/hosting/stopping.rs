@@ -38,7 +38,13 @@ impl Service {
         else {
             return self.make(ask, verb, goal, Vec::new());
         };
-        if only_looks(&ask) || self.decides_alone().is_none_or(|disk| disk.host != *node) {
+        if self.decides_alone().is_none_or(|disk| disk.host != *node) {
+            let warning = self.votes().without(node).map(|lack| {
+                format!("switching {node} off now would stop every group: there is {lack}")
+            });
+            return self.make(ask, verb, goal, warning.into_iter().collect());
+        }
+        if only_looks(&ask) {
             return self.make(ask, verb, goal, Vec::new());
         }
         // A move would change the position that `--if` names. The owner makes it after the change then.

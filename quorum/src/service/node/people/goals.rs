@@ -100,6 +100,17 @@ impl Service {
         Some(Problem::new(NOT_RUNNING, what, next))
     }
 
+    /// Objects to switching off an emptied node whose quorum disk the other nodes need.
+    fn must_stay_on(&self, node: &str) -> Option<Problem> {
+        let lack = self.depends_on(node)?;
+        let what = format!(
+            "{node} runs no group, but switching it off would stop every group: there is {lack}"
+        );
+        let next =
+            format!("leave {node} on until every quorum disk responds: qctl cluster disk list");
+        Some(Problem::new(NOT_RUNNING, what, next))
+    }
+
     /// What is wrong when a group that is to run has come to rest, and does not run, or not where somebody has sent it. The change
     /// stands at this position, and this node's copy was at `known` when it asked for it.
     pub(super) fn has_missed(&self, goal: &Goal, known: Position, at: Position) -> Option<Problem> {
@@ -111,8 +122,9 @@ impl Service {
                 let chosen = || sent_to(change()?.transaction(), group).map(str::to_owned);
                 (group, to.clone().or_else(chosen))
             }
-            Goal::Drained(node) => return self.stays_on(node),
-            Goal::Empty(_) | Goal::Still => return None,
+            Goal::Drained(node) => return self.stays_on(node).or_else(|| self.must_stay_on(node)),
+            Goal::Empty(node) => return self.must_stay_on(node),
+            Goal::Still => return None,
         };
         let standing = self.node.standing_of(clock(), group);
         let view = self.node.views().groups.get(group);

@@ -6,7 +6,7 @@ use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{ClusterId, Epoch, Life, NodeNumber, Position};
 use quorum_core::membership::DiskNews;
 use quorum_core::node::{Message, Node, NodeState, Now, Origin};
-use quorum_core::placement::{Clock, WhatIf};
+use quorum_core::placement::{Clock, Votes, WhatIf};
 use quorum_core::resource::{GroupStage, Report, State};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::Copy;
@@ -104,7 +104,14 @@ fn a_look_at_a_large_cluster_reads_nothing_anew() {
     let node = node();
     let before = objects_read();
     let picture = node.picture();
-    let status = status(&picture, &seat(), now(), None, Vec::new());
+    let status = status(
+        &picture,
+        &seat(),
+        now(),
+        None,
+        &Votes::default(),
+        Vec::new(),
+    );
     assert_eq!(status.groups.len(), GROUPS);
     assert_eq!(objects_read(), before);
 }
@@ -115,7 +122,14 @@ fn a_forecast_for_a_large_cluster_reads_what_would_change() {
     let picture = node().picture();
     let before = objects_read();
     let what = WhatIf::NodeFails("a".into());
-    let plan = plan(&picture, &times(), now(), "a fails".into(), &what);
+    let plan = plan(
+        &picture,
+        &times(),
+        now(),
+        &Votes::default(),
+        "a fails".into(),
+        &what,
+    );
     assert!(plan.groups.len() >= GROUPS - 1, "they have nowhere to go");
     assert!(objects_read() - before < 10);
 }
@@ -123,7 +137,8 @@ fn a_forecast_for_a_large_cluster_reads_what_would_change() {
 #[test]
 fn an_owner_that_has_not_read_its_log_says_that_its_copy_may_be_old() {
     let mut node = node();
-    let is_behind = |node: &Node| status(node, &seat(), now(), None, Vec::new()).is_behind();
+    let is_behind =
+        |node: &Node| status(node, &seat(), now(), None, &Votes::default(), Vec::new()).is_behind();
     assert!(!is_behind(&node), "it reports that nobody owns the disk");
     let held = DiskNews::Held {
         earlier_until: Instant::ZERO,
@@ -154,7 +169,7 @@ fn what_hands_its_work_on_and_runs_already_gets_a_warning() {
     };
     let mut node = node();
     node.message(now(), NodeNumber(2), Message::State(state));
-    let status = status(&node, &seat(), now(), None, Vec::new());
+    let status = status(&node, &seat(), now(), None, &Votes::default(), Vec::new());
     let server = &status.groups[0].resources["main"];
     let warning = server.why.as_deref().unwrap_or_default();
     assert_eq!(server.state, "online");
