@@ -22,6 +22,7 @@ impl Node {
         }
         if level >= Level::new(self.views().cluster.level) {
             self.membership.received(now.at, from, datagram);
+            self.track_backlog(now, from);
         }
         // A member is woken by its owner, and its own timer may never come.
         self.count_memory(now);

@@ -16,6 +16,7 @@
 //! * what runs is decided by the copy and the lease alone, never by a message.
 
 mod asks;
+mod backlog;
 mod boot;
 mod choosing;
 mod disk_set;
@@ -124,6 +125,7 @@ pub struct Node {
     links: BTreeSet<NodeNumber>,
     /// The level in the latest datagram of each other node.
     levels: BTreeMap<NodeNumber, Level>,
+    backlogs: backlog::Backlogs,
     /// This owner has been told where this node's copy stands, over the connection that lasts and in this epoch of its.
     reported_to: Option<(NodeNumber, Epoch)>,
     /// What the node knows of its term as the owner.
@@ -224,6 +226,7 @@ impl Node {
             asks: Asks::default(),
             links: BTreeSet::new(),
             levels: BTreeMap::new(),
+            backlogs: backlog::Backlogs::new(),
             reported_to: None,
             term: None,
             claims_again: false,

@@ -184,7 +184,13 @@ impl Node {
             membership: &self.membership,
             states: &self.states,
         };
-        state::seen(now, &myself, &known, groups)
+        let mut seen = state::seen(now, &myself, &known, groups);
+        for name in self.lagging(now).filter_map(|node| self.name_of(node)) {
+            if let Some(node) = seen.nodes.get_mut(name) {
+                node.set_lagging();
+            }
+        }
+        seen
     }
 
     pub(super) fn is_ordering(&self) -> bool {

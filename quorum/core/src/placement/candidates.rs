@@ -1,7 +1,7 @@
 //! Which nodes may run a group, and which of them is the best.
 
 use super::board::{Board, FAILURE_PERIOD, MOVES_PERIOD};
-use super::{Clock, Guard, Guards, Seen};
+use super::{Clock, Guard, Guards, NodeSeen, Seen};
 use crate::database::Database;
 use crate::views::{Group, Node, Resource};
 use std::fmt;
@@ -33,6 +33,8 @@ pub enum Obstacle {
     StaleCopy,
     /// The cluster's log was recovered, so nobody knows whether its copy is current.
     DoubtedCopy,
+    /// It receives no changes, so it would not learn of the assignment.
+    Lagging,
 }
 
 /// As words that go behind the node's name.
@@ -42,6 +44,7 @@ impl fmt::Display for Obstacle {
             Self::Offline => f.write_str("is offline"),
             Self::Leaving => f.write_str("is leaving the cluster"),
             Self::Paused => f.write_str("is paused"),
+            Self::Lagging => f.write_str("receives no changes from the owner"),
             Self::StaleCopy => f.write_str("has no current copy of its data"),
             Self::DoubtedCopy => f.write_str("has a copy of its data that may be stale"),
             Self::NotAllowed => f.write_str("is not one of the group's possible nodes"),
@@ -93,6 +96,10 @@ impl<'a> Board<'a> {
         let name = node.name.as_str();
         if !self.seen.is_member(name) && self.stands(Guard::OnlyMembers) {
             return Some(Obstacle::Offline);
+        }
+        let is_lagging = self.seen.nodes.get(name).is_some_and(NodeSeen::is_lagging);
+        if is_lagging && group.node() != Some(name) {
+            return Some(Obstacle::Lagging);
         }
         if (node.leaving || node.evicted) && self.stands(Guard::LeavingGetsNone) {
             return Some(Obstacle::Leaving);

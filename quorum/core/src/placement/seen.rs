@@ -38,6 +38,21 @@ pub struct NodeSeen {
     pub predates_guests: bool,
 }
 
+impl NodeSeen {
+    /// The entry of `faults` for the connection that carries changes. No network has this name.
+    const CHANGES: &str = "(changes)";
+
+    /// Records that the node answers heartbeats but receives no changes.
+    pub(crate) fn set_lagging(&mut self) {
+        let why = "it receives no changes".to_owned();
+        self.faults.insert(Self::CHANGES.to_owned(), why);
+    }
+
+    pub(crate) fn is_lagging(&self) -> bool {
+        self.faults.contains_key(Self::CHANGES)
+    }
+}
+
 /// What has been reported of one group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct GroupSeen {

@@ -1,6 +1,7 @@
 //! Whole nodes on a virtual clock, with a disk and a network that work: what a cluster does when nothing is wrong, and when
 //! a node is gone.
 
+mod backlog;
 mod levels;
 mod world;
 

@@ -57,6 +57,8 @@ pub(crate) struct World {
     unplugged: BTreeSet<NodeNumber>,
     /// The nodes whose program is not the newest.
     pub(crate) levels: BTreeMap<NodeNumber, Level>,
+    /// These exchange heartbeats, but no messages.
+    pub(crate) blocked: BTreeSet<NodeNumber>,
     /// These have no freezer.
     by_signals: BTreeSet<NodeNumber>,
     answers: BTreeMap<u64, Answer>,
@@ -92,6 +94,7 @@ impl World {
             running: BTreeMap::new(),
             until: BTreeMap::new(),
             unplugged: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             levels: BTreeMap::new(),
             by_signals: by_signals.iter().copied().collect(),
             answers: BTreeMap::new(),
@@ -376,6 +379,8 @@ impl World {
         match event {
             Event::Datagram(from, to, _) | Event::Message(from, to, _)
                 if self.unplugged.contains(&from) || self.unplugged.contains(&to) => {}
+            Event::Message(from, to, _)
+                if self.blocked.contains(&from) || self.blocked.contains(&to) => {}
             Event::Datagram(from, to, datagram) => {
                 if self.nodes.contains_key(&from) {
                     let level = self.levels.get(&from).copied().unwrap_or(Level::NEWEST);

@@ -16,6 +16,7 @@ use quorum_core::placement::{self, Seen, Standing, State, Votes, WhatIf};
 use quorum_core::resource;
 use quorum_core::times::ClusterTimes;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 fn ms(span: Duration) -> u64 {
@@ -84,6 +85,7 @@ pub(super) fn status(
     for one in nodes.iter().filter(is_missed) {
         problems.push(format!("{} is offline", one.name));
     }
+    problems.extend(lagging(node, now));
     // Whoever names a single node for a group wants it to have nowhere else to go.
     let is_pinned = |group: &Group| {
         let group = node.views().groups.get(&group.name);
@@ -137,6 +139,21 @@ pub(super) fn status(
             left_ms: until.saturating_sub(now.clock.wall_ms),
         }),
     }
+}
+
+/// A problem for each member that receives no changes.
+fn lagging(node: &Node, now: Now) -> impl Iterator<Item = String> {
+    node.lagging(now.at).filter_map(|number| {
+        let mut nodes = node.views().nodes.values();
+        let one = nodes.find(|one| one.number == number)?;
+        let heartbeats: SocketAddr = one.addresses.first()?.parse().ok()?;
+        Some(format!(
+            "{} receives no changes, so it gets no new group: check that its UDP port {} is open, \
+             and the MTU",
+            one.name,
+            heartbeats.port().saturating_add(1)
+        ))
+    })
 }
 
 fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDocument> {

@@ -1,0 +1,94 @@
+//! Detects members that answer heartbeats but receive no changes.
+//!
+//! Heartbeats and changes use different ports, and changes need larger packets, so a firewall or a
+//! small MTU can stop only the changes. Such a member keeps its lease and its groups, but it would
+//! never learn of a new assignment. It therefore gets none.
+
+use super::{Node, Now};
+use crate::Instant;
+use crate::ids::{Life, NodeNumber, Position};
+use crate::membership::{Role, Seen};
+use std::collections::BTreeMap;
+
+/// The nodes that are behind, this one included. Most catch up within a heartbeat.
+pub(super) type Backlogs = BTreeMap<NodeNumber, Backlog>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Backlog {
+    life: Option<Life>,
+    /// The node has caught up once its replica is here and it is connected to the owner.
+    target: Position,
+    since: Instant,
+}
+
+impl Node {
+    /// Updates the backlogs that a datagram from this peer says something about.
+    pub(super) fn track_backlog(&mut self, now: Now, from: NodeNumber) {
+        let Some(peer) = self.membership.others().find(|peer| peer.node == from) else {
+            return;
+        };
+        let (role, own) = (self.membership.role(now.at), self.views.position);
+        let is_linked = self.links.contains(&from);
+        if role == (Role::Member { owner: from }) {
+            let me = (self.me, Some(self.life));
+            self.compare(now.at, me, own, peer.applied, is_linked);
+        } else {
+            // Members need no connection to each other.
+            let is_linked = is_linked || self.term.is_none();
+            self.compare(now.at, (from, peer.life), peer.applied, own, is_linked);
+        }
+        let has_owner = matches!(role, Role::Owner { .. } | Role::Member { .. });
+        if !peer.member || !has_owner {
+            self.backlogs.remove(&from);
+        }
+        if !matches!(role, Role::Member { .. }) {
+            self.backlogs.remove(&self.me);
+        }
+    }
+
+    fn compare(
+        &mut self,
+        now: Instant,
+        (node, life): (NodeNumber, Option<Life>),
+        applied: Position,
+        newest: Position,
+        is_linked: bool,
+    ) {
+        let known = self.backlogs.get(&node).filter(|known| known.life == life);
+        if known.is_some_and(|known| applied < known.target.min(newest) || !is_linked) {
+            return;
+        }
+        if applied < newest || !is_linked {
+            let (target, since) = (newest, now);
+            self.backlogs.insert(
+                node,
+                Backlog {
+                    life,
+                    target,
+                    since,
+                },
+            );
+        } else {
+            self.backlogs.remove(&node);
+        }
+    }
+
+    /// The members that have received no changes for half a lease. That is short enough to show
+    /// before the groups of a failed node are assigned.
+    pub fn lagging(&self, now: Instant) -> impl Iterator<Item = NodeNumber> {
+        let owner = match self.membership.role(now) {
+            Role::Member { owner } => Some(owner),
+            Role::Owner { .. } => Some(self.me),
+            Role::Orphan | Role::Seeking => None,
+        };
+        let is_member = move |node: NodeNumber| {
+            let is_it = |peer: Seen| peer.node == node && peer.member;
+            node == self.me || self.membership.others().any(is_it)
+        };
+        let backlogs = self.backlogs.iter();
+        let lasting = backlogs.filter(move |(_, one)| now >= one.since + self.times.lease / 2);
+        lasting
+            .map(|(node, _)| *node)
+            .filter(move |node| owner.is_some_and(|owner| owner != *node) && is_member(*node))
+    }
+}

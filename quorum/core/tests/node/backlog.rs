@@ -1,0 +1,63 @@
+//! A member that answers heartbeats and receives no changes.
+
+use super::world::World;
+use super::{A, B, C, web};
+use quorum_core::change::{Setting, Verb};
+use quorum_core::ids::NodeNumber;
+use std::time::Duration;
+
+/// The owner, a member that runs `web`, and the member to which `web` would fail over.
+fn cluster() -> (World, [NodeNumber; 3]) {
+    let mut world = World::of_three();
+    let owner = world.owner().expect("an owner");
+    let members: Vec<NodeNumber> = [A, B, C].into_iter().filter(|one| *one != owner).collect();
+    let (first, second) = (world.name(members[0]), world.name(members[1]));
+    world.done(owner, web());
+    world.until("web runs", |world| world.runs("web").is_some());
+    let (group, settings) = (
+        "web".to_owned(),
+        vec![Setting::new("prefer", format!("{first},{second}"))],
+    );
+    world.done(owner, Verb::SetGroup { group, settings });
+    let (group, to) = ("web".to_owned(), Some(first));
+    world.done(owner, Verb::MoveGroup { group, to });
+    world.until("web runs there", |world| {
+        world.runs("web") == Some(members[0])
+    });
+    world.wait(Duration::from_secs(10));
+    (world, [owner, members[0], members[1]])
+}
+
+/// Blocks the messages of a member, and makes a change that it misses.
+fn block(world: &mut World, owner: NodeNumber, member: NodeNumber) {
+    world.blocked.insert(member);
+    let entries = vec![("apps/x".to_owned(), "1".into())];
+    world.ask(owner, Verb::SetConfig { entries });
+}
+
+fn lagging(world: &World, seen_by: NodeNumber) -> Vec<NodeNumber> {
+    let (node, now) = world.node(seen_by);
+    node.lagging(now.at).collect()
+}
+
+#[test]
+fn a_failover_passes_over_a_member_that_receives_no_changes() {
+    let (mut world, [owner, first, second]) = cluster();
+    block(&mut world, owner, second);
+    world.kill(first);
+    world.until("web runs on the owner", |world| {
+        world.runs("web") == Some(owner)
+    });
+}
+
+#[test]
+fn every_node_reports_it_and_it_keeps_its_groups() {
+    let (mut world, [owner, first, second]) = cluster();
+    assert_eq!(lagging(&world, owner), []);
+    block(&mut world, owner, first);
+    world.wait(Duration::from_secs(10));
+    for node in [owner, first, second] {
+        assert_eq!(lagging(&world, node), [first], "as {node:?} sees it");
+    }
+    assert_eq!(world.runs("web"), Some(first));
+}
