@@ -33,6 +33,7 @@ mod owning;
 mod picture;
 mod planning;
 mod sides;
+mod start_order;
 mod state;
 mod trust;
 mod yielding;
@@ -111,6 +112,7 @@ pub struct Node {
     /// None until somebody has looked.
     reach: Option<Reach>,
     boot: Boot,
+    order_checked_at: start_order::CheckedAt,
     /// The quorum disk and a copy contradict each other, and a person has to choose.
     contradiction: Option<Contradiction>,
     started: Instant,
@@ -214,6 +216,7 @@ impl Node {
             networks: BTreeMap::new(),
             reach: None,
             boot: Boot::default(),
+            order_checked_at: None,
             contradiction: None,
             started: now.at,
             membership: Membership::new(cluster, me, life, times, now.at),
@@ -498,6 +501,7 @@ impl Node {
             self.drain_local_copy(now);
             self.read_copy(now);
             self.look_at_trust(now);
+            self.check_start_order(now);
             self.pass_lease(now);
             self.drain_runner(now);
             self.begin_epoch(now);

@@ -39,6 +39,7 @@ pub use room::{capacity, taken};
 pub use seen::{Clock, FailureSeen, GroupSeen, NodeSeen, Seen, needed_for};
 pub use standing::{Standing, State, Wait, leaves, standing, state_of};
 pub use votes::{NoQuorum, Votes};
+pub(crate) use waits::waiting_for_order;
 
 use crate::database::{Database, Effect, Key};
 use crate::ids::Position;

@@ -131,7 +131,9 @@ impl Board<'_> {
             } else if group.held {
                 State::LeftAlone(node)
             } else {
-                State::Starting(node)
+                let has_begun = seen.is_some_and(|seen| seen.pending == Some(present.at));
+                let wait = self.waits_for_group(group).filter(|_| !has_begun);
+                wait.map_or(State::Starting(node), State::Waiting)
             };
         }
         if !self.seen.is_over(&node) {

@@ -1,8 +1,25 @@
 //! What a group waits for before it starts or stops, though a node could run it.
 
 use super::board::Board;
-use super::{Guard, Wait};
+use super::{Clock, Guard, Guards, Seen, Wait};
+use crate::database::Database;
 use crate::views::Group;
+use std::collections::BTreeSet;
+
+/// Those of these groups that must wait for a group of their `after`.
+pub(crate) fn waiting_for_order(
+    database: &Database,
+    seen: &Seen,
+    clock: Clock,
+    mut groups: BTreeSet<String>,
+) -> BTreeSet<String> {
+    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
+    groups.retain(|name| {
+        let group = board.views.groups.get(name);
+        group.is_some_and(|group| board.waits_for_group(group).is_some())
+    });
+    groups
+}
 
 impl Board<'_> {
     /// What this group waits for before it starts.
@@ -18,6 +35,11 @@ impl Board<'_> {
         {
             return Some(Wait::Node(node.to_owned()));
         }
+        self.waits_for_group(group)
+    }
+
+    /// The first group of its `after` that is about to be online.
+    pub(super) fn waits_for_group(&self, group: &Group) -> Option<Wait> {
         let first = group.after.iter().find(|name| self.is_on_its_way(name));
         let first = first.filter(|_| self.stands(Guard::StartsAfter));
         first.map(|name| Wait::Group(name.clone()))

@@ -83,6 +83,8 @@ pub struct Runner {
     remains: BTreeMap<(String, Position), Left>,
     /// This node cannot run these groups, since something is missing here.
     unfit: BTreeMap<String, String>,
+    /// These groups do not start yet, because they are ordered after others.
+    held_back: BTreeSet<String>,
     runs_until: Instant,
     acts_until: Instant,
     /// Until then the monitors are asked what they run, and nothing starts.
@@ -109,6 +111,7 @@ impl Runner {
             runs: BTreeMap::new(),
             remains: BTreeMap::new(),
             unfit: BTreeMap::new(),
+            held_back: BTreeSet::new(),
             runs_until: Instant::ZERO,
             acts_until: Instant::ZERO,
             asking_until: Some(surely_ended),
@@ -250,6 +253,19 @@ impl Runner {
             }
         }
         self.decide_some(now, &changed);
+    }
+
+    /// Keeps these groups from starting, and starts those that were held back until now.
+    pub(crate) fn hold_back(&mut self, now: Instant, groups: BTreeSet<String>) {
+        let mut released = std::mem::replace(&mut self.held_back, groups);
+        released.retain(|group| !self.held_back.contains(group));
+        if !released.is_empty() {
+            self.decide_some(now, &released);
+        }
+    }
+
+    pub(crate) const fn held_back(&self) -> &BTreeSet<String> {
+        &self.held_back
     }
 
     /// Nothing may go on here, whatever the copy says: it may never hear that this node was evicted.
@@ -473,7 +489,7 @@ impl Runner {
         };
         let is_known = self.runs.contains_key(group) || self.left_of(group).is_some();
         let is_old = named.assignment < self.named.starts_from;
-        if named.released || named.held || is_known || is_old {
+        if named.released || named.held || is_known || is_old || self.held_back.contains(group) {
             return;
         }
         let mut run = Run::new(group, named.assignment);

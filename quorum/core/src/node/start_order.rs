@@ -1,0 +1,40 @@
+//! Keeps `after` when a node boots with assignments.
+//!
+//! The planner checks the order when it assigns a group, but assignments outlive a power cut. So a
+//! node holds back the groups that it has when it gets its first lease, and releases each once the
+//! planner's rule would let it start. A group that is running already is not affected.
+
+use super::{Node, Now};
+use crate::Instant;
+use crate::placement;
+use std::collections::BTreeSet;
+
+/// When the order was last checked, or `None` before the first lease.
+pub(super) type CheckedAt = Option<Instant>;
+
+impl Node {
+    /// Must run before the runner gets a lease under which it may start groups.
+    pub(super) fn check_start_order(&mut self, now: Now) {
+        let views = &self.views.views;
+        let groups: BTreeSet<String> = match self.order_checked_at {
+            None if self.membership.lease().acts(now.at) => {
+                let me = self.name_of(self.me);
+                let ordered = views.groups.values().filter(|one| !one.after.is_empty());
+                let own = ordered.filter(|group| me.is_some() && group.node() == me);
+                own.map(|group| group.name.clone()).collect()
+            }
+            Some(at) if !self.runner.held_back().is_empty() && now.at >= at + self.pace() => {
+                self.runner.held_back().clone()
+            }
+            Some(_) | None => return,
+        };
+        self.order_checked_at = Some(now.at);
+        let needed = groups
+            .iter()
+            .flat_map(|group| placement::needed_for(views, group));
+        let seen = self.seen_of(now.at, Some(&needed.collect()));
+        let waiting =
+            placement::waiting_for_order(self.copy().database(), &seen, now.clock, groups);
+        self.runner.hold_back(now.at, waiting);
+    }
+}
