@@ -1,8 +1,9 @@
 //! The disks of this host that can have reservations, from sysfs alone: unprivileged, opens nothing.
 
+use super::identity;
 use super::resolve::{self, Node, Resolved};
 use super::sysfs::{self, Roots};
-use super::{identity, users};
+use super::users::Inventory;
 use crate::disk::{Identity, Usage};
 
 /// What a listed disk is.
@@ -36,13 +37,14 @@ pub struct Listed {
 /// Every disk, by the order of the kernel's names.
 #[must_use]
 pub fn list(roots: &Roots) -> Vec<Listed> {
+    let inventory = Inventory::read(roots);
     sysfs::names(&roots.sys.join("class/block"))
         .into_iter()
-        .filter_map(|name| listed(&name, roots))
+        .filter_map(|name| listed(&name, &inventory, roots))
         .collect()
 }
 
-fn listed(name: &str, roots: &Roots) -> Option<Listed> {
+fn listed(name: &str, inventory: &Inventory<'_>, roots: &Roots) -> Option<Listed> {
     let number = sysfs::text(&roots.block(name).join("dev"))?;
     let (major, minor) = number.split_once(':')?;
     let device = Node::Block(major.parse().ok()?, minor.parse().ok()?);
@@ -55,7 +57,7 @@ fn listed(name: &str, roots: &Roots) -> Option<Listed> {
             kind: ListedKind::Scsi,
             paths: Vec::new(),
             identity: identity::of_scsi(&disk, roots),
-            usages: users::of_scsi(&disk, roots),
+            usages: inventory.of_scsi(&disk),
         },
         Resolved::Multipath {
             map,
@@ -72,7 +74,7 @@ fn listed(name: &str, roots: &Roots) -> Option<Listed> {
                 .map(|path| roots.node(path))
                 .collect(),
             identity: identity::of_map(&map, &paths, &namespaces, roots),
-            usages: users::of_map(&map, &paths, &namespaces, roots),
+            usages: inventory.of_map(&map, &paths, &namespaces),
         },
         Resolved::Nvme { block } => Listed {
             node,
@@ -80,7 +82,7 @@ fn listed(name: &str, roots: &Roots) -> Option<Listed> {
             kind: ListedKind::Nvme,
             paths: Vec::new(),
             identity: identity::of_nvme(&block, roots),
-            usages: users::of_nvme(&block, roots),
+            usages: inventory.of_nvme(&block),
         },
     })
 }

@@ -36,7 +36,7 @@ mod users;
 
 pub use block::{BlockDevice, block_device, loop_devices_on};
 pub use list::{Listed, ListedKind, list};
-pub use open::open;
+pub use open::{open, open_without_usages};
 pub use privileges::Privileges;
 pub use sg_io::SgIo;
 pub use sysfs::Roots;

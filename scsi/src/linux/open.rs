@@ -12,16 +12,17 @@
 //! A path of a map whose node does not open is left out while another opens. An arbiter, which lives on, has it all the same: each
 //! command tries to open it, until it opens and leads to the same disk.
 
+use super::identity;
 use super::ioc_pr::{BlockNode, IocPr};
 use super::nvme::{NamespaceNode, Nvme};
 use super::privileges::Privileges;
 use super::resolve::{self, Resolved, ScsiDisk, disk_at};
 use super::sg_io::SgIo;
 use super::sysfs::Roots;
-use super::{identity, users};
+use super::users::Inventory;
 use crate::device::Device;
 use crate::disk::paths::{LaterVerbs, open_within, over_device, over_device_later, over_verbs};
-use crate::disk::{Disk, OpenError, Options, Path, Purpose, Way};
+use crate::disk::{Disk, OpenError, Options, Path, Purpose, Usage, Way};
 use crate::reservation::NexusId;
 use crate::reservations::{OverDevice, Reservations};
 use nix::libc;
@@ -34,8 +35,33 @@ use std::os::unix::fs::OpenOptionsExt;
 /// # Errors
 /// [`OpenError`].
 pub fn open(name: &str, options: &Options<'_>, roots: &Roots) -> Result<Disk, OpenError> {
+    open_on_host(name, options, roots, true)
+}
+
+/// Like [`open`], but leaves [`Disk::usages`] empty.
+///
+/// Finding the uses of a disk takes a pass over all block devices. This function is for callers that
+/// read from many disks, and have their uses from [`super::list()`] or do not need them.
+///
+/// # Errors
+/// [`OpenError`].
+pub fn open_without_usages(
+    name: &str,
+    options: &Options<'_>,
+    roots: &Roots,
+) -> Result<Disk, OpenError> {
+    open_on_host(name, options, roots, false)
+}
+
+fn open_on_host(
+    name: &str,
+    options: &Options<'_>,
+    roots: &Roots,
+    finds_usages: bool,
+) -> Result<Disk, OpenError> {
     let privileges = Privileges::of_this_process(roots);
     let host = Host {
+        finds_usages,
         name,
         options,
         roots,
@@ -75,9 +101,18 @@ struct Host<'a> {
     options: &'a Options<'a>,
     roots: &'a Roots,
     privileges: Privileges,
+    finds_usages: bool,
 }
 
 impl Host<'_> {
+    fn usages(&self, find: impl FnOnce(&Inventory<'_>) -> Vec<Usage>) -> Vec<Usage> {
+        if self.finds_usages {
+            find(&Inventory::read(self.roots))
+        } else {
+            Vec::new()
+        }
+    }
+
     fn open_scsi(&self, disk: &ScsiDisk) -> Result<Disk, OpenError> {
         let mut remarks = Vec::new();
         let path = if self.uses_the_kernels_calls(&mut remarks)? {
@@ -91,7 +126,7 @@ impl Host<'_> {
             name: self.name.to_owned(),
             identity: identity::of_scsi(disk, self.roots),
             paths: vec![path],
-            usages: users::of_scsi(disk, self.roots),
+            usages: self.usages(|inventory| inventory.of_scsi(disk)),
             attached: Vec::new(),
             remarks,
         })
@@ -360,7 +395,7 @@ impl Host<'_> {
             name: self.name.to_owned(),
             identity: identity::of_map(map, paths, namespaces, self.roots),
             paths: opened,
-            usages: users::of_map(map, paths, namespaces, self.roots),
+            usages: self.usages(|inventory| inventory.of_map(map, paths, namespaces)),
             attached: Vec::new(),
             remarks,
         }
@@ -392,7 +427,7 @@ impl Host<'_> {
             name: self.name.to_owned(),
             identity: identity::of_nvme(block, self.roots),
             paths: vec![path],
-            usages: users::of_nvme(block, self.roots),
+            usages: self.usages(|inventory| inventory.of_nvme(block)),
             attached: Vec::new(),
             remarks: Vec::new(),
         })
@@ -526,6 +561,7 @@ mod tests {
                 ..Options::default()
             };
             let host = Host {
+                finds_usages: true,
                 name: "/dev/mapper/q",
                 options: &options,
                 roots: &roots,

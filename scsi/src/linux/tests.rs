@@ -145,7 +145,7 @@ impl Tree {
     fn usages(&self, block: &str) -> Vec<String> {
         let roots = self.roots();
         let disk = disk_of_block(block, &roots).unwrap();
-        texts(&users::of_scsi(&disk, &roots))
+        texts(&users::Inventory::read(&roots).of_scsi(&disk))
     }
 }
 
@@ -502,7 +502,7 @@ fn a_map_is_a_path_and_what_stands_on_it_is_a_use() {
         panic!("it is a map");
     };
     assert_eq!(
-        texts(&users::of_map(&map, &paths, &[], &tree.roots())),
+        texts(&users::Inventory::read(&tree.roots()).of_map(&map, &paths, &[])),
         expected
     );
 }

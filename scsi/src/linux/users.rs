@@ -15,51 +15,73 @@ use super::resolve::{self, Resolved, ScsiDisk};
 use super::sysfs::{self, Roots};
 use crate::disk::{Disk, Identity, Usage, UsageKind};
 use crate::wire::vpd::DeviceIdentification;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// Holders upon holders: deeper stacks do not exist, and a loop in sysfs must not hang.
 const DEPTH_MAX: usize = 16;
 
-/// Who uses the SCSI disk, by this path or any other.
-pub(super) fn of_scsi(disk: &ScsiDisk, roots: &Roots) -> Vec<Usage> {
-    let wwid = sysfs::text(&disk.device.join("wwid"));
-    let mut nodes: BTreeSet<String> = wwid
-        .map(|wwid| nodes_with_wwid(&wwid, roots))
-        .unwrap_or_default();
-    nodes.extend(disk.block.clone());
-    usages(&nodes, roots)
+/// What is needed to find the uses of any disk. It takes a pass over all block devices, so a caller
+/// with many disks reads it once.
+pub(super) struct Inventory<'a> {
+    roots: &'a Roots,
+    nodes_by_wwid: BTreeMap<String, Vec<String>>,
+    tables: Tables,
 }
 
-/// Who uses the disk below a multipath map, by the map or past it.
-pub(super) fn of_map(
-    map: &str,
-    paths: &[ScsiDisk],
-    namespaces: &[String],
-    roots: &Roots,
-) -> Vec<Usage> {
-    let mut nodes = BTreeSet::from([map.to_owned()]);
-    for path in namespaces {
-        nodes.insert(path.clone());
-        if let Some(wwid) = sysfs::text(&roots.block(path).join("wwid")) {
-            nodes.extend(nodes_with_wwid(&wwid, roots));
+impl<'a> Inventory<'a> {
+    pub(super) fn read(roots: &'a Roots) -> Self {
+        let mut nodes_by_wwid: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for name in whole_disks(roots) {
+            if let Some(wwid) = wwid_of(&name, roots) {
+                nodes_by_wwid.entry(wwid).or_default().push(name);
+            }
+        }
+        Self {
+            roots,
+            nodes_by_wwid,
+            tables: Tables::read(roots),
         }
     }
-    for path in paths {
-        nodes.extend(path.block.clone());
-        if let Some(wwid) = sysfs::text(&path.device.join("wwid")) {
-            nodes.extend(nodes_with_wwid(&wwid, roots));
-        }
-    }
-    usages(&nodes, roots)
-}
 
-/// Who uses the NVMe namespace.
-pub(super) fn of_nvme(block: &str, roots: &Roots) -> Vec<Usage> {
-    let mut nodes = BTreeSet::from([block.to_owned()]);
-    if let Some(wwid) = sysfs::text(&roots.block(block).join("wwid")) {
-        nodes.extend(nodes_with_wwid(&wwid, roots));
+    /// Who uses the SCSI disk, by this path or any other.
+    pub(super) fn of_scsi(&self, disk: &ScsiDisk) -> Vec<Usage> {
+        let nodes = self.nodes_like(&disk.device).chain(disk.block.clone());
+        self.tables.usages(&nodes.collect(), self.roots)
     }
-    usages(&nodes, roots)
+
+    /// Who uses the disk below a multipath map, by the map or past it.
+    pub(super) fn of_map(
+        &self,
+        map: &str,
+        paths: &[ScsiDisk],
+        namespaces: &[String],
+    ) -> Vec<Usage> {
+        let mut nodes = BTreeSet::from([map.to_owned()]);
+        for path in namespaces {
+            nodes.insert(path.clone());
+            nodes.extend(self.nodes_like(&self.roots.block(path)));
+        }
+        for path in paths {
+            nodes.extend(path.block.clone());
+            nodes.extend(self.nodes_like(&path.device));
+        }
+        self.tables.usages(&nodes, self.roots)
+    }
+
+    /// Who uses the NVMe namespace.
+    pub(super) fn of_nvme(&self, block: &str) -> Vec<Usage> {
+        let mut nodes = BTreeSet::from([block.to_owned()]);
+        nodes.extend(self.nodes_like(&self.roots.block(block)));
+        self.tables.usages(&nodes, self.roots)
+    }
+
+    /// The block nodes with the same WWID as the device in this sysfs folder.
+    fn nodes_like(&self, folder: &Path) -> impl Iterator<Item = String> {
+        let wwid = sysfs::text(&folder.join("wwid"));
+        let nodes = wwid.and_then(|wwid| self.nodes_by_wwid.get(&wwid));
+        nodes.into_iter().flatten().cloned()
+    }
 }
 
 /// A disk that is reached past the kernel (`iscsi://`), with the nodes by which the kernel reaches it as well, and
@@ -240,13 +262,7 @@ fn wwid_of(name: &str, roots: &Roots) -> Option<String> {
 }
 
 fn usages(disks: &BTreeSet<String>, roots: &Roots) -> Vec<Usage> {
-    let tables = Tables::read(roots);
-    let mut found = BTreeSet::new();
-    let mut seen = BTreeSet::new();
-    for disk in disks {
-        look(disk, disks, &tables, roots, &mut seen, &mut found, 0);
-    }
-    found.into_iter().collect()
+    Tables::read(roots).usages(disks, roots)
 }
 
 /// Looks at one block device, its partitions, and what stands on them.
@@ -316,6 +332,15 @@ struct Tables {
 }
 
 impl Tables {
+    fn usages(&self, disks: &BTreeSet<String>, roots: &Roots) -> Vec<Usage> {
+        let mut found = BTreeSet::new();
+        let mut seen = BTreeSet::new();
+        for disk in disks {
+            look(disk, disks, self, roots, &mut seen, &mut found, 0);
+        }
+        found.into_iter().collect()
+    }
+
     fn read(roots: &Roots) -> Self {
         // The host's own table shows what a container's does not, where it may be read.
         let mounts = ["1/mountinfo", "self/mountinfo"]
