@@ -106,11 +106,13 @@ impl Opened {
     }
 
     pub(super) fn unregister(&mut self, key: Key) {
+        // The bit counts for the other registrants too. A disk without APTPL refuses it.
+        let lacks_aptpl = (self.capabilities()).is_ok_and(|can| can.aptpl_capable == Support::No);
         let verb = Verb::Register {
             existing: Some(key),
             new: None,
             options: RegisterOptions {
-                aptpl: true,
+                aptpl: !lacks_aptpl,
                 ..RegisterOptions::default()
             },
         };

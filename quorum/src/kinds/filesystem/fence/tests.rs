@@ -144,4 +144,31 @@ fn run(path: &Path) {
     ended.unwrap();
 }
 
+#[test]
+fn a_disk_without_aptpl_is_given_back_while_another_host_is_registered() {
+    let disk = std::env::temp_dir().join(format!("quorum-fence-{}-no-aptpl", std::process::id()));
+    let script = Script {
+        disk: disk.clone(),
+        told: String::new(),
+    };
+    let position = Position {
+        epoch: Epoch(1),
+        place: 7,
+    };
+    let assignment = Assignment::new("alpha", "web", position);
+    let fence = Fence::new(script.name("a&behaviour=tgt"), assignment, BOUND);
+    fence.take(&mut |_| {}).unwrap();
+    let register = Verb::Register {
+        existing: None,
+        new: Key::new(0xb2),
+        options: RegisterOptions::default(),
+    };
+    script.send("b", &register).unwrap();
+    let given_back = fence.give_back();
+    let state = script.state().unwrap();
+    std::fs::remove_file(disk).unwrap();
+    given_back.unwrap();
+    assert_eq!(state, "disk: ?=0xb2; free\n");
+}
+
 test_each_file::test_each_path! { in "./quorum/testscripts/fence" => run }
