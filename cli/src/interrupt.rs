@@ -64,6 +64,11 @@ impl Interrupts {
         *self.0.state() = State::Armed;
     }
 
+    /// From now on a signal ends the program again. Returns whether one came since [`Self::arm`].
+    pub(crate) fn disarm(&self) -> bool {
+        std::mem::take(&mut *self.0.state()) == State::Noted
+    }
+
     /// Has a signal come since [`Self::arm`]?
     pub(crate) fn came(&self) -> bool {
         *self.0.state() == State::Noted

@@ -281,12 +281,21 @@ pub(crate) fn trace(text: &str) {
     drop(writeln!(io::stderr().lock(), "{text}"));
 }
 
+/// Prints a warning at once, from any thread.
+pub(crate) fn warning(text: &str) {
+    trace(&format!("qctl: warning: {text}"));
+}
+
 /// Prints a failure from outside the normal way down: the program ends at once afterwards.
 pub(crate) fn last_words(json: bool, failure: &Failure) {
     Output::new(json, Colour::Auto).failure(failure);
 }
 
-fn document(report: Option<&dyn Report>, failure: Option<&Failure>) -> Map<String, Value> {
+/// The JSON document of a result, a failure, or both.
+pub(crate) fn document(
+    report: Option<&dyn Report>,
+    failure: Option<&Failure>,
+) -> Map<String, Value> {
     let schema = report.map_or("error", Report::schema);
     let mut document = Map::new();
     document.insert("schema".to_owned(), json!(format!("{schema}/1")));
@@ -299,7 +308,8 @@ fn document(report: Option<&dyn Report>, failure: Option<&Failure>) -> Map<Strin
     document
 }
 
-fn error_text(err: &mut dyn Write, failure: &Failure) -> io::Result<()> {
+/// Writes a failure as text.
+pub(crate) fn error_text(err: &mut dyn Write, failure: &Failure) -> io::Result<()> {
     writeln!(err, "{BAD}error:{BAD:#} {}", failure.message)?;
     if let Some(words) = failure.outcome.words() {
         writeln!(err, "  {words}")?;

@@ -121,12 +121,12 @@ impl Tunnel {
 }
 
 /// Refuses what ssh would read as an option, or as more than one name.
-pub(super) fn check_destination(destination: &str) -> Result<(), Failure> {
+pub(crate) fn check_destination(destination: &str) -> Result<(), Failure> {
     let is_odd = |letter: char| letter.is_whitespace() || letter.is_control();
     if destination.is_empty() || destination.starts_with('-') || destination.contains(is_odd) {
         return Err(Failure::usage(
             format!("{destination:?} is not a machine that ssh can reach"),
-            "--ssh takes HOST, USER@HOST, ssh://USER@HOST:PORT, or a name in ~/.ssh/config",
+            "name it as HOST, USER@HOST, ssh://USER@HOST:PORT, or a name in ~/.ssh/config",
         ));
     }
     Ok(())
@@ -179,7 +179,8 @@ impl Drop for Ssh {
     }
 }
 
-fn program() -> io::Result<Command> {
+/// The ssh client, with the options that the environment gives it.
+pub(crate) fn program() -> io::Result<Command> {
     let line = env::var(COMMAND_VARIABLE).unwrap_or_else(|_| "ssh".to_owned());
     let words = shlex::split(&line).unwrap_or_default();
     let (program, arguments) = words

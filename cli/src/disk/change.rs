@@ -4,7 +4,8 @@
 //! * nothing is called done before it was read back;
 //! * a change that was sent is always followed by a read-back and an audit event, also when it failed or
 //!   the operator interrupted it;
-//! * commands are sent in order, and none after one that was not performed.
+//! * commands are sent in order; after one that was not performed, only those that undo a temporary
+//!   key or replace the refused command.
 
 use super::condition::Condition;
 use super::diff;
@@ -91,26 +92,72 @@ pub(crate) fn carry_out(
     change: &Change,
 ) -> Result<ChangeReport, Failure> {
     interrupts.arm();
-    let mut met = before.met.clone();
-    let mut commands = Vec::new();
-    let mut failure = None;
-    for step in &change.steps {
+    carry_out_by(session, interrupts, before, change, |sender| {
+        change.steps.iter().try_for_each(|step| sender.send(step))
+    })
+}
+
+/// Sends the commands of a change, and records each for the report.
+pub(crate) struct Sender<'a> {
+    /// The disk.
+    pub(crate) session: &'a mut Session,
+    /// The signals, for a change that waits.
+    pub(crate) interrupts: &'a Interrupts,
+    commands: Vec<Command>,
+    met: Vec<Met>,
+}
+
+impl Sender<'_> {
+    /// Sends one command, once.
+    pub(crate) fn send(&mut self, step: &Step) -> Result<(), Failure> {
+        let session = &mut *self.session;
+        // An earlier command of this change may have raised an attention on this path, which would
+        // be reported instead of performing the command.
+        if self.commands.iter().any(|command| command.performed) {
+            let drained = session.perform(step.path, &Verb::TestUnitReady);
+            session.note(step.path, &drained, &mut self.met);
+        }
         let exchange = session.perform(step.path, &step.verb);
-        session.note(step.path, &exchange, &mut met);
-        failure = Failure::of_answer(&step.verb, &exchange.answer, session.name());
-        commands.push(Command {
+        session.note(step.path, &exchange, &mut self.met);
+        let failure = Failure::of_answer(&step.verb, &exchange.answer, session.name());
+        self.commands.push(Command {
             path: session.disk.paths[step.path].name.clone(),
             words: words::verb(&step.verb),
             performed: failure.is_none(),
         });
-        if failure.is_some() {
-            break;
-        }
+        failure.map_or(Ok(()), Err)
     }
+
+    /// Reads the state between two commands.
+    pub(crate) fn read(&mut self) -> Result<Reading, Failure> {
+        let mut reading = self.session.read()?;
+        self.met.append(&mut reading.met);
+        Ok(reading)
+    }
+}
+
+/// Like [`carry_out`], but `send` decides which commands are sent. The caller arms the interrupts.
+pub(crate) fn carry_out_by(
+    session: &mut Session,
+    interrupts: &Interrupts,
+    before: Condition,
+    change: &Change,
+    send: impl FnOnce(&mut Sender<'_>) -> Result<(), Failure>,
+) -> Result<ChangeReport, Failure> {
+    let mut sender = Sender {
+        session,
+        interrupts,
+        commands: Vec::new(),
+        met: before.met.clone(),
+    };
+    let failure = send(&mut sender).err();
+    let Sender {
+        commands, mut met, ..
+    } = sender;
     let mut after = read_back(session, change);
     met.append(&mut after.met);
     let failure = judge(change, &commands, failure, &after, session.name())
-        .or_else(|| forgets_aptpl(session, change));
+        .or_else(|| forgets_aptpl(session, change, &after));
     let outcome = failure
         .as_ref()
         .map_or(Outcome::Done, |failure| failure.outcome);
@@ -185,15 +232,17 @@ fn judge(
     clippy::wildcard_enum_match_arm,
     reason = "the other verbs carry no APTPL"
 )]
-fn forgets_aptpl(session: &mut Session, change: &Change) -> Option<Failure> {
+fn forgets_aptpl(session: &mut Session, change: &Change, after: &Condition) -> Option<Failure> {
     let asks = |verb: &Verb| match verb {
-        Verb::Register { new, options, .. } | Verb::RegisterIgnoringExisting { new, options } => {
-            new.is_some() && options.aptpl
+        Verb::Register { options, .. } | Verb::RegisterIgnoringExisting { options, .. } => {
+            options.aptpl
         }
         Verb::Move { aptpl, .. } => *aptpl,
         _ => false,
     };
-    if !change.steps.iter().any(|step| asks(&step.verb)) {
+    // A disk without registrations has nothing to keep, and some then report APTPL as inactive.
+    let is_empty = (after.reading()).is_some_and(|now| now.state.registrations.is_empty());
+    if is_empty || !change.steps.iter().any(|step| asks(&step.verb)) {
         return None;
     }
     let why = match session.capabilities() {

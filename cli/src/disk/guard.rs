@@ -13,7 +13,7 @@ pub(crate) fn in_use(disk: &Disk) -> Vec<String> {
         .collect()
 }
 
-/// Why preempting this key is refused: it is one's own, on this path or on another one of this node.
+/// Why preempting this key is refused without `--own-key`: it is this host's own.
 pub(crate) fn own_key(victim: Key, key: Key) -> Option<String> {
     (victim == key).then(|| {
         format!(

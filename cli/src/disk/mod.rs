@@ -8,8 +8,11 @@
 //! | [`condition`], [`diff`], [`view`] | what a disk looks like, what changed, in JSON and in words |
 //! | [`recorded`] | what a log on the disk says |
 //! | [`guard`], [`plan`], [`change`] | what is never done, what takes consent, and how a change is made |
+//! | [`aptpl`], [`temporary_key`] | the APTPL bit of a REGISTER; keys that last for one command |
+//! | [`parallel`] | one job for each of many disks |
 //! | the rest | one file, or folder, for each verb |
 
+pub(crate) mod aptpl;
 pub(crate) mod capabilities;
 mod capacity;
 pub(crate) mod change;
@@ -22,6 +25,7 @@ mod held;
 pub(crate) mod list;
 pub(crate) mod opening;
 pub(crate) mod own;
+mod parallel;
 pub(crate) mod plan;
 pub(crate) mod pr;
 mod recorded;
@@ -29,6 +33,7 @@ mod reset;
 mod scsi2;
 pub(crate) mod session;
 mod show;
+mod temporary_key;
 mod turn;
 pub(crate) mod view;
 mod watch;
@@ -61,6 +66,9 @@ enum Verb {
     Show(show::Args),
     /// Can it be trusted as a quorum disk? Reads only, unless told otherwise
     Check(check::Args),
+    /// The second side of `check --with`, which ssh starts
+    #[command(hide = true)]
+    CheckAgent,
     /// Stream what changes
     Watch(watch::Args),
     /// Which disks this machine holds, and who waits for them
@@ -86,6 +94,7 @@ impl Args {
             Verb::List(args) => args.run(context),
             Verb::Show(args) => args.run(context),
             Verb::Check(args) => args.run(context),
+            Verb::CheckAgent => check::serve(context),
             Verb::Watch(args) => args.run(context),
             Verb::Held(args) => args.run(context),
             Verb::HandOver(args) => args.run(context),

@@ -12,8 +12,9 @@ use scsi::device::Device;
 use scsi::device::fault::Fault;
 use scsi::device::schedule::Schedule;
 use scsi::device::trace::Trace;
-use scsi::disk::{Disk, Options};
+use scsi::disk::{Disk, OpenError, Options};
 use scsi::emulated::Name;
+use scsi::linux::Roots;
 use scsi::reservation::{Capabilities, Exchange, Verb};
 use scsi::reservations::{Companion, Reservations};
 use std::io;
@@ -22,6 +23,29 @@ use std::time::Duration;
 
 /// Opens the disk with this name.
 pub(crate) fn open(name: &str, global: &Global, options: &Options<'_>) -> Result<Disk, Failure> {
+    open_by(name, global, options, scsi::disk::open)
+}
+
+/// Opens the disk without finding out what on this host uses it, which is slow with many disks.
+pub(crate) fn open_without_usages(
+    name: &str,
+    global: &Global,
+    options: &Options<'_>,
+) -> Result<Disk, Failure> {
+    if !name.starts_with('/') {
+        return open(name, global, options);
+    }
+    open_by(name, global, options, |name, options| {
+        scsi::linux::open_without_usages(name, options, &Roots::default())
+    })
+}
+
+fn open_by(
+    name: &str,
+    global: &Global,
+    options: &Options<'_>,
+    open: fn(&str, &Options<'_>) -> Result<Disk, OpenError>,
+) -> Result<Disk, Failure> {
     if let Ok(emulated) = Name::parse(name) {
         refuse_new_device(&emulated.file)?;
     }
@@ -59,7 +83,7 @@ pub(crate) fn open(name: &str, global: &Global, options: &Options<'_>) -> Result
         chap_file: global.chap_file.as_deref(),
         ..*options
     };
-    scsi::disk::open(name, &options).map_err(|error| Failure::of_open(&error))
+    open(name, &options).map_err(|error| Failure::of_open(&error))
 }
 
 /// Refuses to look at an emulated disk that is not there: opening it would make one, and looking makes nothing.

@@ -80,6 +80,29 @@ fn same_port(ours: &TransportId, theirs: &TransportId) -> bool {
     }
 }
 
+/// Whether the registration may be of an earlier session of this path. The kernel does not show the
+/// ISID of its iSCSI sessions, so such a path matches every session of its initiator.
+pub(crate) fn may_be_earlier_session(path: &Path, entry: &Registration) -> bool {
+    matches!(
+        (
+            iscsi_port(path.nexus.as_ref()),
+            iscsi_port(entry.nexus.as_ref())
+        ),
+        (Some((_, None)), Some((_, Some(_))))
+    )
+}
+
+/// The initiator name and the ISID of an iSCSI nexus.
+pub(crate) fn iscsi_port(nexus: Option<&NexusId>) -> Option<(&str, Option<[u8; 6]>)> {
+    match nexus {
+        Some(NexusId::Scsi {
+            initiator: TransportId::Iscsi { name, isid },
+            ..
+        }) => Some((name, *isid)),
+        _ => None,
+    }
+}
+
 /// The key that this path has registered: `Ok(None)` when it has none, `Err` when that cannot be told.
 pub(crate) fn key_of_path(
     state: &PersistentState,

@@ -6,7 +6,7 @@
 
 use super::change::Change;
 use super::condition::Condition;
-use super::session::{About, Session};
+use super::session::{About, Met, Session};
 use super::{list, view};
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -49,8 +49,12 @@ pub(crate) struct Plan {
     losses: Vec<String>,
     refusals: Vec<String>,
     remarks: Vec<String>,
+    /// The next step after a refusal that an option lifts.
+    remedy: Option<String>,
     token: String,
     dry_run: bool,
+    /// It is part of a plan for several disks, which has a token of its own.
+    in_group: bool,
 }
 
 impl Plan {
@@ -79,7 +83,67 @@ impl Plan {
             refusals,
             remarks: change.remarks.clone(),
             token: token(session, condition),
+            remedy: None,
             dry_run: false,
+            in_group: false,
+        }
+    }
+
+    /// Sets the next step after a refusal.
+    pub(crate) fn with_remedy(self, remedy: Option<String>) -> Self {
+        Self { remedy, ..self }
+    }
+
+    /// Marks it as part of a plan for several disks.
+    pub(crate) fn in_group(self) -> Self {
+        Self {
+            in_group: true,
+            ..self
+        }
+    }
+
+    /// Marks it as the result of a run that only reads.
+    pub(crate) fn into_dry_run(self) -> Self {
+        Self {
+            dry_run: true,
+            ..self
+        }
+    }
+
+    /// The token for `--if`.
+    pub(crate) fn token(&self) -> &str {
+        &self.token
+    }
+
+    /// The attentions that were drained while the disk was read.
+    pub(crate) fn attentions(&self) -> &[Met] {
+        &self.condition.met
+    }
+
+    /// Fails if a guard refuses the change.
+    pub(crate) fn permitted(self) -> Result<Self, Failure> {
+        let Some(refusal) = self.refusals.first() else {
+            return Ok(self);
+        };
+        let next = (self.remedy.as_deref())
+            .unwrap_or("no option overrides this; stop that use first, or name another disk");
+        let message = format!("{} is refused: {refusal}", self.name);
+        Err(Failure::new(Exit::Unsafe, message, next).with(self))
+    }
+
+    /// Fails if a token is given and the disk has changed since the plan that had it.
+    pub(crate) fn unchanged_since(self, token: Option<&str>) -> Result<(), Failure> {
+        match token {
+            Some(token) if token != self.token => Err(Failure::new(
+                Exit::Unsafe,
+                format!(
+                    "the disk has changed since the plan {token}: it is at {} now",
+                    self.token
+                ),
+                "read the new plan above, then repeat with its token",
+            )
+            .with(self)),
+            Some(_) | None => Ok(()),
         }
     }
 }
@@ -92,25 +156,29 @@ impl Consent {
         context: &mut Context,
         plan: Plan,
     ) -> Result<bool, Failure> {
+        match self.decide(session, plan)? {
+            Some(plan) => context.output.report(&plan).map(|()| false),
+            None => Ok(true),
+        }
+    }
+
+    /// Fails unless the disk's WWID begins with `--wwid`. Other disks may share the prefix.
+    pub(crate) fn check_wwid_prefix(&self, session: &Session) -> Result<(), Failure> {
+        match &self.wwid {
+            Some(prefix) => wwid_with_prefix(session, prefix).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns `None` if the change may be made, and the plan to print for a dry run.
+    pub(crate) fn decide(&self, session: &Session, plan: Plan) -> Result<Option<Plan>, Failure> {
         if let Some(prefix) = &self.wwid {
             check_wwid(session, prefix)?;
         }
         if self.dry_run {
-            context.output.report(&Plan {
-                dry_run: true,
-                ..plan
-            })?;
-            return Ok(false);
+            return Ok(Some(plan.into_dry_run()));
         }
-        if let Some(refusal) = plan.refusals.first() {
-            let refusal = refusal.clone();
-            return Err(Failure::new(
-                Exit::Unsafe,
-                format!("{} is refused: {refusal}", plan.name),
-                "no option overrides this; stop that use first, or name another disk",
-            )
-            .with(plan));
-        }
+        let plan = plan.permitted()?;
         if !self.yes {
             let wwid = if unstable(session.name()) && self.wwid.is_none() {
                 " --wwid PREFIX"
@@ -142,18 +210,7 @@ impl Consent {
             )
             .with(plan));
         }
-        match &self.token {
-            Some(token) if *token != plan.token => Err(Failure::new(
-                Exit::Unsafe,
-                format!(
-                    "the disk has changed since the plan {token}: it is at {} now",
-                    plan.token
-                ),
-                "read the new plan above, then repeat with its token",
-            )
-            .with(plan)),
-            Some(_) | None => Ok(true),
-        }
+        plan.unchanged_since(self.token.as_deref()).map(|()| None)
     }
 }
 
@@ -167,8 +224,8 @@ pub(crate) fn unstable(name: &str) -> bool {
     })
 }
 
-/// The WWID begins so, and no other disk's does.
-fn check_wwid(session: &Session, prefix: &str) -> Result<(), Failure> {
+/// The disk's WWID, if it begins with this prefix.
+fn wwid_with_prefix<'a>(session: &'a Session, prefix: &str) -> Result<&'a String, Failure> {
     let Some(wwid) = &session.disk.identity.wwid else {
         return Err(Failure::new(
             Exit::Unsafe,
@@ -186,6 +243,12 @@ fn check_wwid(session: &Session, prefix: &str) -> Result<(), Failure> {
             "`qctl disk list` shows which disk has which WWID",
         ));
     }
+    Ok(wwid)
+}
+
+/// The WWID begins so, and no other disk's does.
+fn check_wwid(session: &Session, prefix: &str) -> Result<(), Failure> {
+    let wwid = wwid_with_prefix(session, prefix)?;
     let others: Vec<String> = list::wwids()
         .into_iter()
         .filter(|other| other != wwid && other.starts_with(prefix))
@@ -277,6 +340,9 @@ impl Report for Plan {
         }
         for remark in &self.remarks {
             writeln!(page, "note        {remark}")?;
+        }
+        if self.in_group {
+            return Ok(());
         }
         writeln!(page, "token       {}", self.token)
     }

@@ -32,6 +32,17 @@ pub(crate) struct DiskArg {
     pub(crate) via: Option<Via>,
 }
 
+impl DiskArg {
+    fn options(&self, purpose: Purpose) -> Options<'static> {
+        Options {
+            bound: self.timeout,
+            purpose,
+            via: self.via.map(Via::way),
+            ..Options::default()
+        }
+    }
+}
+
 /// How commands travel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Via {
@@ -156,19 +167,31 @@ impl Session {
         Self::open_for(Purpose::Change, turn, arg, &context.global)
     }
 
-    fn open_for(
+    /// Like [`Self::open_to_look`], for one of many disks: the uses of the disk are not looked up.
+    pub(super) fn open_to_list(arg: &DiskArg, global: &Global) -> Result<Self, Failure> {
+        opening::refuse_missing(&arg.disk)?;
+        let disk = opening::open_without_usages(&arg.disk, global, &arg.options(Purpose::Look))?;
+        Ok(Self::of(disk, Purpose::Look, None, arg, global))
+    }
+
+    /// Opens the disk for this purpose. A caller that holds the turn itself passes none.
+    pub(super) fn open_for(
         purpose: Purpose,
         turn: Option<Turn>,
         arg: &DiskArg,
         global: &Global,
     ) -> Result<Self, Failure> {
-        let options = Options {
-            bound: arg.timeout,
-            purpose,
-            via: arg.via.map(Via::way),
-            ..Options::default()
-        };
-        let disk = opening::open(&arg.disk, global, &options)?;
+        let disk = opening::open(&arg.disk, global, &arg.options(purpose))?;
+        Ok(Self::of(disk, purpose, turn, arg, global))
+    }
+
+    fn of(
+        disk: Disk,
+        purpose: Purpose,
+        turn: Option<Turn>,
+        arg: &DiskArg,
+        global: &Global,
+    ) -> Self {
         // Who looks leaves the attentions of this host's own nexuses alone; over iSCSI a session is nobody else's.
         let may_try = purpose == Purpose::Change || disk.paths[0].way == Way::Iscsi;
         let mut session = Self {
@@ -182,7 +205,7 @@ impl Session {
         if may_try && session.disk.paths.len() > 1 {
             session.try_paths();
         }
-        Ok(session)
+        session
     }
 
     /// Tries each path, so that none has an attention left that would answer in the place of a change, and puts those
@@ -226,6 +249,18 @@ impl Session {
     /// The paths that work, by their indices.
     pub(crate) fn working(&self) -> std::ops::Range<usize> {
         0..self.working
+    }
+
+    /// Whether this host has a path that does not work or could not be opened.
+    pub(crate) fn lacks_paths(&self) -> bool {
+        // A path that could not be opened is only reported as a remark.
+        let is_left_out = |remark: &String| remark.starts_with("a path was left out");
+        self.working < self.disk.paths.len() || self.disk.remarks.iter().any(is_left_out)
+    }
+
+    /// Adds attentions that an earlier session of this command drained. The next read reports them.
+    pub(super) fn carry_over(&mut self, met: Vec<Met>) {
+        self.earlier.splice(0..0, met);
     }
 
     /// The name that the user gave.

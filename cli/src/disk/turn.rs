@@ -22,12 +22,17 @@ pub(super) struct Turn {
     _locked: File,
 }
 
+/// Whether changing this disk needs a turn.
+pub(super) fn is_needed(disk: &str) -> bool {
+    disk.starts_with(SCHEME)
+}
+
 /// Waits for a turn, if this disk needs one.
 ///
 /// # Errors
 /// When others are at it for longer than `patience`, or the file cannot be had.
 pub(super) fn take_if_needed(disk: &str, patience: Duration) -> Result<Option<Turn>, Failure> {
-    if !disk.starts_with(SCHEME) {
+    if !is_needed(disk) {
         return Ok(None);
     }
     let path = runtime_dir().join(FILE);

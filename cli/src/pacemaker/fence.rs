@@ -16,6 +16,7 @@ use super::note::{self, Note};
 use super::parameters::Args;
 use super::{metadata, runtime_dir};
 use crate::Context;
+use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{Reading, Session};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::words::quoted;
@@ -108,10 +109,13 @@ fn read(disk: &str, context: &Context) -> Result<(Session, Reading), Failure> {
 fn on(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failure> {
     let (mut session, reading) = open(disk, context)?;
     refuse_other_kind(&reading, disk)?;
+    // The bit counts for all nodes, so a node that does not ask for it keeps the disk's state.
+    let kept = Aptpl::keep(&mut session)?;
+    let switches_on = aptpl && !kept.bit && kept.can.aptpl_capable == Support::Yes;
     for path in session.working() {
         let existing = note::key_on(&reading, path);
-        if existing != Some(key) {
-            register(&mut session, path, existing, key, aptpl)?;
+        if existing != Some(key) || switches_on {
+            register(&mut session, path, existing, key, aptpl || kept.bit)?;
         }
     }
     if reading.state.reservation.is_none() {

@@ -100,9 +100,8 @@ fn key_zero_and_bare_digits() {
     [1]
     "#);
     assert_snapshot!(world.run("disk pr preempt emu:q?nexus=a --victim 0x0 --yes"), @r#"
-    error: invalid value '0x0' for '--victim <KEY>': key 0 means "no key" and cannot be registered; to remove a registration use `qctl disk pr unregister`
-
-    For more information, try '--help'.
+    error: key 0 can be preempted only under an All Registrants type; in force: none
+      next: name a key, or use --victim holder
     [1]
     "#);
 }

@@ -79,6 +79,7 @@ fn two_nexuses_prove_a_disk_fit_and_leave_it_as_it_was() {
     passed      reservations
     passed      types
     passed      aptpl-declared
+    passed      keys-agree
     passed      register
     passed      aptpl-active
     passed      reserve
@@ -125,7 +126,8 @@ fn it_ends_with_a_sentence_that_says_what_to_do() {
         ),
         (
             format!("{disk} --destructive --second emu:q?nexus=b"),
-            "emu:q?nexus=a is fit as a quorum disk: every rule was tried, and held.",
+            "emu:q?nexus=a is fit as a quorum disk: every rule held for the reservation types we and we-ro, \
+             which qctl uses. The other types were not tried.",
         ),
         (
             format!("{weak} --destructive --second emu:weak?nexus=b"),
@@ -218,6 +220,7 @@ fn a_disk_that_lets_strangers_write_is_unfit() {
     passed      reservations
     passed      types
     passed      aptpl-declared
+    passed      keys-agree
     passed      register
     passed      aptpl-active
     passed      reserve
@@ -225,7 +228,7 @@ fn a_disk_that_lets_strangers_write_is_unfit() {
     passed      stranger-refused
     passed      stranger-reads
     passed      second-registers
-    failed      registrant-refused  it was done
+    failed      registrant-refused  it was written, but then: it was refused with a reservation conflict
     not-proven  registrants-only
     not-proven  reset-keeps
     not-proven  preempt-removes
@@ -405,4 +408,19 @@ fn power_cycle(world: &World) {
     let name = format!("emu:{}?nexus=power", world.directory().join("q").display());
     let mut device = scsi::emulated::open(&name, PATIENCE).unwrap();
     device.power_cycle(PATIENCE).unwrap();
+}
+
+#[test]
+fn a_full_status_with_wrong_keys_is_found_by_reading_alone() {
+    let world = World::after(&["disk pr register emu:q?nexus=a --key 0xa"]);
+    let (document, _) = world.document("disk check emu:q?nexus=b");
+    assert_eq!(answer(&document, "keys-agree"), Some("passed"));
+    let mut check = world.qctl("--json disk check emu:q?nexus=b");
+    let output = check
+        .args(["--fault", "opcode 5e/03: clear 15/02"])
+        .output();
+    let document: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+    let why = "failed      keys-agree  READ KEYS: [0xa]; READ FULL STATUS: [0x8]";
+    assert!(points(&document).contains(why), "{document:#}");
+    assert_eq!(document["verdict"], "unfit");
 }

@@ -143,3 +143,14 @@ fn the_watchdog_resets_a_node_that_is_cut_off_and_no_other() {
     assert_eq!(check("a", "test"), 0);
     assert_eq!(check("never-let-in", "test"), 0);
 }
+
+#[test]
+fn unfencing_keeps_aptpl_and_switches_it_on_again() {
+    let world = World::new();
+    world.expect("a", "action=on\nplug=a", 0, "");
+    assert!(!world.has_aptpl("q1"));
+    world.expect("a", "action=on\nplug=a\naptpl=1", 0, "");
+    assert!(world.has_aptpl("q1"), "the key was registered already");
+    world.expect("b", "action=on\nplug=b", 0, "");
+    assert!(world.has_aptpl("q1") && world.has_aptpl("q2"));
+}

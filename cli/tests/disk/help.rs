@@ -54,17 +54,19 @@ fn help_says_what_there_is_and_shows_examples() {
     assert_snapshot!(world.run("disk pr preempt -h"), @r#"
     Remove another's registrations, and take over its reservation (dangerous)
 
-    Usage: qctl disk pr preempt [OPTIONS] --victim <KEY> <DISK>
+    Usage: qctl disk pr preempt [OPTIONS] <DISK>...
 
     Arguments:
-      <DISK>  The disk: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY, or
-              emu:FILE?nexus=NAME
+      <DISK>...  One or more disks: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/...,
+                 /dev/nvmeXnY, iscsi://..., or emu:FILE?nexus=NAME
 
     Options:
           --timeout <DURATION>  How long one command may take [default: 10s]
           --via <WAY>           How commands travel, where the disk leaves a choice [possible values:
                                 sg-io, ioc-pr, nvme]
-          --victim <KEY>        Whose registrations go
+          --victim <KEY>        Whose registrations go: a key, or `holder`
+          --own-key             Allow this host's own key as the victim; without --victim, it is the
+                                victim
           --no-abort            PREEMPT, not PREEMPT AND ABORT
           --type <TYPE>         The type to hold when the victim is the holder; without it, the type in
                                 force [possible values: we, ea, we-ro, ea-ro, we-ar, ea-ar]
@@ -93,12 +95,21 @@ fn help_says_what_there_is_and_shows_examples() {
     preempting anybody else removes its registrations and takes nothing. Without
     --no-abort its queued commands are aborted too.
 
+    Under an All Registrants type no key is the holder's. There --victim holder, or
+    0x0, removes every other registrant and takes the reservation in one step.
+
+    --own-key preempts this host's own key. That removes it from dead paths and old
+    sessions, or changes the type without a gap. The working paths are registered
+    again.
+
     Examples:
       qctl disk pr preempt DISK --victim 0x1a2b
           prints what would happen, and a token
       qctl disk pr preempt DISK --victim 0x1a2b --yes --if TOKEN
       qctl disk pr preempt DISK --victim nexus:iqn.2026-01.example:node2 \
           --no-abort --dry-run
+      qctl disk pr preempt DISK --victim holder
+      qctl disk pr preempt DISK --own-key --type ea-ro
     [0]
     "#);
 }
@@ -130,6 +141,7 @@ fn every_verb_of_disk_has_examples() {
         "pr move",
         "pr replace-lost",
         "pr repair",
+        "pr session",
         "scsi2 reserve",
         "scsi2 release",
     ] {
@@ -146,7 +158,7 @@ fn usage_errors_end_with_1_and_not_with_clap_s_2() {
     error: the following required arguments were not provided:
       --key <KEY>
 
-    Usage: qctl disk pr register --key <KEY> <DISK>
+    Usage: qctl disk pr register --key <KEY> <DISK>...
 
     For more information, try '--help'.
     [1]
@@ -158,7 +170,7 @@ fn usage_errors_end_with_1_and_not_with_clap_s_2() {
         "code": 1,
         "outcome": "none",
         "message": "the following required arguments were not provided:\n  --key <KEY>",
-        "next": "Usage: qctl disk pr register --key <KEY> <DISK>\n\nFor more information, try '--help'."
+        "next": "Usage: qctl disk pr register --key <KEY> <DISK>...\n\nFor more information, try '--help'."
       }
     }
     [1]

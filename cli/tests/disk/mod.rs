@@ -4,15 +4,19 @@
 //! What differs from run to run (times, tokens, WWIDs) is replaced by its name before it is compared, and
 //! every JSON document is held to its schema.
 
+mod aptpl;
 mod bad_input;
 mod check;
 mod faults;
 mod fencing;
 mod help;
 mod holding;
+mod own_key;
 mod preempting;
 mod reading;
 mod registering;
 mod schemas;
+mod several;
+mod two_hosts;
 mod watching;
 mod world;

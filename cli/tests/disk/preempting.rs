@@ -194,7 +194,7 @@ fn a_token_of_an_earlier_state_is_refused() {
 }
 
 #[test]
-fn one_s_own_key_is_never_preempted() {
+fn preempting_one_s_own_key_needs_an_option() {
     let world = held_by_a();
     assert_snapshot!(world.run("disk pr preempt emu:q?nexus=a --victim 0xa --yes"), @r#"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
@@ -213,7 +213,7 @@ fn one_s_own_key_is_never_preempted() {
     note        emulated, behaviour standard: what holds here holds between the processes of this host
     token       TOKEN
     error: PR PREEMPT AND ABORT is refused: 0xa is this host's own key: preempting it would remove every path of this host that shares it
-      next: no option overrides this; stop that use first, or name another disk
+      next: add --own-key, which also registers the working paths again
     [107]
     "#);
 }

@@ -89,7 +89,7 @@ fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
     this disk, this way, can
       persistent reservations                 yes
       types                                   we ea we-ro ea-ro we-ar ea-ar
-      kept through power loss (APTPL)         yes, but not active: the last REGISTER did not ask for it
+      kept through power loss (APTPL)         yes, and active now
       READ FULL STATUS (who, not only keys)   yes
       PREEMPT AND ABORT                       yes
       ALL_TG_PT                               yes
@@ -177,7 +177,7 @@ fn show_tells_it_to_programs() {
           "ea-ar"
         ],
         "aptpl_capable": true,
-        "aptpl_active": false,
+        "aptpl_active": true,
         "all_target_ports": true,
         "specify_initiator_ports": true,
         "compatible_handling": true,

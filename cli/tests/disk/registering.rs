@@ -42,13 +42,12 @@ fn register_reads_back_and_says_what_changed() {
       "commands": [
         {
           "path": "emu:q?nexus=b",
-          "command": "PR REGISTER key 0 new 0xb",
+          "command": "PR REGISTER key 0 new 0xb APTPL",
           "performed": true
         }
       ],
       "remarks": [
-        "emulated, behaviour standard: what holds here holds between the processes of this host",
-        "without --aptpl a power loss of the target removes the registrations"
+        "emulated, behaviour standard: what holds here holds between the processes of this host"
       ],
       "attentions": [],
       "before": {

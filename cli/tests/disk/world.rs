@@ -59,6 +59,33 @@ impl World {
         plan["token"].as_str().unwrap().to_owned()
     }
 
+    /// Runs `disk pr` with these arguments, which must succeed, and returns its document.
+    pub(crate) fn does(&self, arguments: &str) -> serde_json::Value {
+        let (document, code) = self.document(&format!("disk pr {arguments}"));
+        assert_eq!(code, 0, "{arguments}: {document:#}");
+        document
+    }
+
+    /// The type and the registrations of a disk, with a star at each holder: `we: a=0xa* b=0xb`.
+    pub(crate) fn state(&self, disk: &str) -> String {
+        let state = &self.does(&format!("status emu:{disk}?nexus=observer"))["state"];
+        let entries = state["registrations"].as_array().unwrap().iter();
+        let mut entries: Vec<String> = entries
+            .map(|entry| {
+                let nexus = entry["nexus"].as_str().unwrap().split([':', ',']).nth(1);
+                let star = if entry["holder"] == true { "*" } else { "" };
+                format!(
+                    " {}={}{star}",
+                    nexus.unwrap(),
+                    entry["key"].as_str().unwrap()
+                )
+            })
+            .collect();
+        entries.sort();
+        let kind = state["reservation"]["type"].as_str().unwrap_or("none");
+        format!("{kind}:{}", entries.concat())
+    }
+
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> PathBuf {
         let path = self.folder.file(name);
         std::fs::write(&path, bytes).unwrap();

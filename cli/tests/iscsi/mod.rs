@@ -11,6 +11,7 @@ mod checking;
 mod hostile;
 mod portals;
 mod quirks;
+mod recovery;
 mod serving;
 mod verbs;
 mod world;

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 impl Disk {
     /// `qctl disk pr LINE` on this host, the URL behind its first word.
-    fn pr(&self, host: u8, line: &str) -> (Option<i32>, Value) {
+    pub(crate) fn pr(&self, host: u8, line: &str) -> (Option<i32>, Value) {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap();
         let mut args = vec!["disk", "pr", verb, &self.url];
@@ -15,12 +15,12 @@ impl Disk {
         (code, document)
     }
 
-    fn does(&self, host: u8, line: &str) {
+    pub(crate) fn does(&self, host: u8, line: &str) {
         let (code, document) = self.pr(host, line);
         assert_eq!(code, Some(0), "{line}: {document:#}");
     }
 
-    fn holder(&self, host: u8) -> Value {
+    pub(crate) fn holder(&self, host: u8) -> Value {
         self.pr(host, "holder").1["reservation"]["key"].clone()
     }
 }

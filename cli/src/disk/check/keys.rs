@@ -1,61 +1,26 @@
-//! The keys that a check registers: told from every other key by their first half, so that a killed run
-//! can be cleaned up, and a mark be found again after a power cycle.
+//! Finds and removes the keys of checks, which [`temporary_key`] makes.
 
-use crate::clock;
 use crate::disk::own::Own;
 use crate::disk::session::Session;
+use crate::disk::temporary_key::{self, fresh, register};
 use crate::exit::Failure;
-use scsi::reservation::{Key, PersistentState, RegisterOptions, ReservationType, Verb};
+use scsi::reservation::{Key, PersistentState, ReservationType, Verb};
 
-/// "QCHE": a check that runs.
-const RUNNING: u32 = 0x5143_4845;
-/// "QCMK": a mark that was left to be found after a power cycle.
-const MARK: u32 = 0x5143_4d4b;
-
-/// A key of a running check that is not registered.
-pub(super) fn fresh(state: &PersistentState) -> Key {
-    make(RUNNING, state)
-}
-
-/// A mark that is not registered.
-pub(super) fn fresh_mark(state: &PersistentState) -> Key {
-    make(MARK, state)
-}
-
-/// Is it a check's, running or a mark?
-pub(super) fn is_ours(key: Key) -> bool {
-    is_mark(key) || key.get() >> 32 == u64::from(RUNNING)
-}
-
-/// Is it a mark?
-pub(super) fn is_mark(key: Key) -> bool {
-    key.get() >> 32 == u64::from(MARK)
-}
-
-fn make(kind: u32, state: &PersistentState) -> Key {
-    // Different in every run that matters: the microsecond of the boot clock, then counted on.
-    let seed = u32::try_from(clock::since_boot().as_micros() & 0xffff_ffff).unwrap_or_default();
-    let mut serial = seed.max(1);
-    loop {
-        let value = u64::from(kind) << 32 | u64::from(serial);
-        match Key::new(value) {
-            Some(key) if !state.has_key(key) => return key,
-            Some(_) | None => serial = serial.wrapping_add(1),
-        }
-    }
+fn is_ours(key: Key) -> bool {
+    temporary_key::is_mark(key) || temporary_key::is_temporary(key)
 }
 
 /// Removes every key of a check: this host's by unregistering them, those of other nexuses by preempting
-/// them. The keys that are left.
-pub(super) fn clean_up(session: &mut Session) -> Result<Vec<Key>, Failure> {
-    unregister_own(session)?;
+/// them. Returns the keys that are left. `aptpl` is the state that the disk is left in.
+pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, Failure> {
+    unregister_own(session, aptpl)?;
     let state = session.read()?.state;
     let mut others: Vec<Key> = ours(&state);
     if others.is_empty() {
         return Ok(others);
     }
     let key = fresh(&state);
-    send(session, 0, register(None, Some(key), false))?;
+    send(session, 0, register(None, Some(key), aptpl))?;
     others.sort_unstable();
     others.dedup();
     for victim in others {
@@ -71,12 +36,12 @@ pub(super) fn clean_up(session: &mut Session) -> Result<Vec<Key>, Failure> {
         // One that is gone by itself meanwhile conflicts; what is left is read below.
         session.perform(0, &preempt);
     }
-    send(session, 0, register(Some(key), None, false))?;
+    send(session, 0, register(Some(key), None, aptpl))?;
     Ok(ours(&session.read()?.state))
 }
 
 /// Unregisters every path of this host that has a check's key.
-pub(super) fn unregister_own(session: &mut Session) -> Result<(), Failure> {
+pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), Failure> {
     let reading = session.read()?;
     let mut mine = Vec::new();
     let mut perhaps = Vec::new();
@@ -88,11 +53,15 @@ pub(super) fn unregister_own(session: &mut Session) -> Result<(), Failure> {
         }
     }
     for (path, key) in mine {
-        send(session, path, register(Some(key), None, false))?;
+        send(session, path, register(Some(key), None, aptpl))?;
     }
     // Whose they are is not told: the disk refuses those of others with a conflict.
+    perhaps.sort_unstable();
+    perhaps.dedup();
     for key in perhaps {
-        session.perform(0, &register(Some(key), None, false));
+        for path in session.working() {
+            drop(send(session, path, register(Some(key), None, aptpl)));
+        }
     }
     Ok(())
 }
@@ -107,38 +76,16 @@ pub(super) fn ours(state: &PersistentState) -> Vec<Key> {
         .collect()
 }
 
-/// REGISTER, and nothing but APTPL with it.
-pub(super) fn register(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Verb {
-    Verb::Register {
-        existing,
-        new,
-        options: RegisterOptions {
-            aptpl,
-            ..RegisterOptions::default()
-        },
-    }
-}
-
 /// Sends one verb; a refusal is a failure.
 pub(super) fn send(session: &mut Session, path: usize, verb: Verb) -> Result<(), Failure> {
+    // Releasing through one path raises an attention on the others.
+    let drained = session.perform(path, &Verb::TestUnitReady);
+    let mut met = Vec::new();
+    session.note(path, &drained, &mut met);
+    session.carry_over(met);
     let answer = session.perform(path, &verb).answer;
     match Failure::of_answer(&verb, &answer, session.name()) {
         None => Ok(()),
         Some(failure) => Err(failure),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_check_s_keys_are_told_from_every_other() {
-        let state = PersistentState::default();
-        let (running, mark) = (fresh(&state), fresh_mark(&state));
-        assert!(is_ours(running) && !is_mark(running));
-        assert!(is_ours(mark) && is_mark(mark));
-        assert!(!is_ours(Key::new(0x5143_4845).unwrap()));
-        assert!(!is_ours(Key::new(0xa700_0000_0100_0001).unwrap()));
     }
 }

@@ -7,36 +7,47 @@
 mod blocks;
 mod boot;
 mod cache;
+mod host;
+mod key_lists;
 mod keys;
 mod latency;
 mod moved;
 mod node;
+mod pair;
 mod point;
 mod provider;
+mod remote;
 mod second;
 mod survey;
 mod trial;
 
+pub(super) use remote::serve;
+
+use super::aptpl::Aptpl as AptplBit;
 use super::condition::Condition;
 use super::session::{About, DiskArg, Met, Session};
-use super::{capabilities, view};
+use super::{capabilities, temporary_key, view};
 use crate::Context;
 use crate::audit;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, Outcome};
 use crate::interrupt::Interrupts;
 use crate::output::{BAD, GOOD, Report, STRONG, WARN};
 use crate::words::quoted;
 use cache::Cache;
+use host::Local;
 use latency::{Carried, Latency};
+use pair::Validation;
 use point::{Answer, Point, Verdict};
 use quorum::block::content;
 use quorum_core::arbitration::Mode;
+use remote::Remote;
 use scsi::disk::Way;
-use scsi::reservation::{Capabilities, Support, Verb};
+use scsi::reservation::{Capabilities, ReservationType, Support, Verb};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
 use survey::Aptpl;
+use trial::{Findings, Second, Trial};
 
 /// `qctl disk check`.
 #[derive(clap::Args, Debug)]
@@ -49,6 +60,8 @@ Examples:
       reads only
   qctl disk check /dev/sdb --destructive --second /dev/sdc
       tries the rules with two nexuses
+  qctl disk check /dev/mapper/quorum --destructive --with root@node2
+      tries them between this machine and node2, on every path of both
   qctl disk check /dev/sdb --destructive --leave-mark
       before a power cycle of the target
   qctl disk check /dev/sdb --after-power-cycle
@@ -67,9 +80,13 @@ pub(crate) struct Args {
     /// The block that is written back; the last one unless said otherwise
     #[arg(long, value_name = "BLOCK", requires = "destructive")]
     lba: Option<u64>,
-    /// The same disk through another nexus; an iscsi:// disk has one without this
+    /// The same disk through another nexus; an iscsi:// disk has one without this. With --with:
+    /// the disk's name on that machine, which is otherwise found by its WWID
     #[arg(long, value_name = "DISK", requires = "destructive")]
     second: Option<String>,
+    /// Run the second side on this machine (HOST or USER@HOST), through ssh
+    #[arg(long, value_name = "HOST", requires = "destructive")]
+    with: Option<String>,
     /// Leave out PREEMPT AND ABORT, on which some targets hang
     #[arg(long, requires = "destructive")]
     no_abort: bool,
@@ -108,24 +125,13 @@ impl Args {
         }
         if self.destructive {
             self.refuse_in_use(&mut session, &check)?;
-            interrupts.arm();
-            let lba = self.block(&session)?;
-            let can = check.can;
-            let trial = trial::Trial::prepare(
-                &mut session,
-                second.as_mut(),
-                &interrupts,
-                can,
-                lba,
-                !self.no_abort,
-            )?;
-            if trial.is_written() && !self.scratch {
-                return Err(carries(session.name(), content::UNKNOWN));
-            }
+            let findings =
+                self.trial(&mut session, second.as_mut(), &check, &interrupts, context)?;
             check.was_tried = true;
-            let (points, met) = trial.run();
-            check.points.extend(points);
-            check.met.extend(met);
+            check.points.extend(findings.points);
+            check.met.extend(findings.met);
+            check.types = findings.types;
+            check.validation = findings.validation;
         } else {
             check.points.push(
                 Point::new(
@@ -155,8 +161,61 @@ impl Args {
         })
     }
 
+    /// Tries the rules out, with the second nexus of this host or with another machine.
+    fn trial(
+        &self,
+        session: &mut Session,
+        second: Option<&mut Session>,
+        check: &Check,
+        interrupts: &Interrupts,
+        context: &Context,
+    ) -> Result<Findings, Failure> {
+        let lba = self.block(session)?;
+        let one_initiator =
+            (second.as_deref()).is_some_and(|second| second::is_one_initiator(session, second));
+        let first = Local::new(session, lba)?;
+        if content::is_written(&first.original) && !self.scratch {
+            return Err(carries(first.session.name(), content::UNKNOWN));
+        }
+        let Some(destination) = &self.with else {
+            let mut local = second.map(|second| Local::new(second, lba)).transpose()?;
+            let second = local.as_mut().map(|host| Second {
+                host,
+                machine: None,
+                one_initiator,
+            });
+            interrupts.arm();
+            return Ok(Trial::new(first, second, interrupts, check.can, !self.no_abort).run());
+        };
+        let (mut remote, description) =
+            Remote::open(destination, self.second.as_deref(), &first, context)?;
+        let second = Second {
+            host: &mut remote,
+            machine: Some(description),
+            one_initiator,
+        };
+        interrupts.arm();
+        let findings = Trial::new(first, Some(second), interrupts, check.can, !self.no_abort).run();
+        if remote.is_lost() {
+            // The points that failed for this reason say nothing about the disk.
+            return Err(Failure::new(
+                Exit::Transport,
+                format!("the connection to {destination} was lost, so the check has no verdict"),
+                format!(
+                    "qctl disk check {} --cleanup   (removes any key that is left)",
+                    quoted(&check.about.name)
+                ),
+            )
+            .outcome(Outcome::Done));
+        }
+        Ok(findings)
+    }
+
     /// The second nexus: the same disk by its WWID, through another nexus. Over iSCSI one is opened unasked.
     fn open_second(&self, first: &Session, context: &Context) -> Result<Option<Session>, Failure> {
+        if self.with.is_some() {
+            return Ok(None);
+        }
         let Some(name) = &self.second else {
             let by_itself = self.destructive && first.disk.paths[0].way == Way::Iscsi;
             let second = by_itself.then(|| second::over_iscsi(first, &self.disk, context));
@@ -263,7 +322,8 @@ fn clean_up(
     let left = if before.is_empty() {
         Vec::new()
     } else {
-        keys::clean_up(session)?
+        let aptpl = AptplBit::keep(session)?.bit;
+        keys::clean_up(session, aptpl)?
     };
     let audit = (!before.is_empty()).then(|| audit(session, "CHECK (cleanup)", &condition));
     context.output.report(&Cleaned {
@@ -306,6 +366,10 @@ struct Check {
     met: Vec<Met>,
     /// The rules were tried out.
     was_tried: bool,
+    /// The reservation types under which the rules were tried.
+    types: Vec<ReservationType>,
+    /// The trial between two machines.
+    validation: Option<Validation>,
     /// Of a run that changed something.
     audit: Option<audit::Event>,
 }
@@ -331,6 +395,9 @@ impl Check {
             ends.as_ref().map_or(&[], |ends| &ends.head),
         );
         let mut points = survey::points(session, &can);
+        if can.persistent == Support::Yes {
+            points.extend(key_lists::compare(session));
+        }
         let carried = latency.carried(modes);
         let slow = !carried.iter().any(Carried::holds);
         points.push(
@@ -357,8 +424,14 @@ impl Check {
             met,
             can,
             was_tried: false,
+            types: Vec::new(),
+            validation: None,
             audit: None,
         })
+    }
+
+    fn type_names(&self) -> Vec<&'static str> {
+        self.types.iter().map(|kind| kind.name()).collect()
     }
 
     /// The verdict as a sentence, with what to do about it.
@@ -374,7 +447,11 @@ impl Check {
             );
         }
         let Some(open) = first(Answer::NotProven) else {
-            return format!("{disk} is fit as a quorum disk: every rule was tried, and held.");
+            let types = self.type_names().join(" and ");
+            return format!(
+                "{disk} is fit as a quorum disk: every rule held for the reservation types \
+                 {types}, which qctl uses. The other types were not tried."
+            );
         };
         let next = if self.was_tried {
             let why = open.why.as_deref().unwrap_or("the disk does not say");
@@ -399,7 +476,7 @@ impl Check {
         let state = session.read()?.state;
         let mark = keys::ours(&state)
             .into_iter()
-            .find(|key| keys::is_mark(*key));
+            .find(|key| temporary_key::is_mark(*key));
         let point = match mark {
             Some(mark) if state.is_held_by(mark) => {
                 self.aptpl = Aptpl::Proven;
@@ -412,7 +489,7 @@ impl Check {
             ),
         };
         self.points.push(point);
-        let left = keys::clean_up(session)?;
+        let left = keys::clean_up(session, self.can.aptpl_active == Support::Yes)?;
         if !left.is_empty() {
             self.remarks
                 .push(format!("not removed: {}", crate::args::list(&left)));
@@ -441,6 +518,8 @@ impl Report for Check {
             "failed": point::count(&self.points, Answer::Failed),
             "not_proven": point::count(&self.points, Answer::NotProven),
             "points": points,
+            "types_tried": self.type_names(),
+            "validation": self.validation.as_ref().map(Validation::json),
             "aptpl": self.aptpl.name(),
             "quirks": self.quirks,
             "dangers": self.dangers,
@@ -463,6 +542,14 @@ impl Report for Check {
             "size        {}",
             view::size_words(&self.about.identity)
         )?;
+        if let Some(validation) = &self.validation {
+            let revision = self.about.identity.revision.as_deref();
+            writeln!(page, "firmware    {}", revision.unwrap_or("not reported"))?;
+            if let Some(audit) = &self.audit {
+                writeln!(page, "time        {}", audit.at.time)?;
+            }
+            validation.text(page)?;
+        }
         for point in &self.points {
             let mark = match point.answer {
                 Answer::Passed => format!("{GOOD}passed    {GOOD:#}"),

@@ -5,17 +5,16 @@
 //! * every key is a check's ([`keys`]), and none is left when the trial ends, however it ends;
 //! * a point that this run cannot test is *not proven*, never passed.
 
-use super::blocks;
-use super::keys;
-use super::moved::Moved;
+use super::host::{Command, Description, Host, Local, Request, Status};
+use super::pair::{self, Pair, Validation};
 use super::point::{Answer as Verdict, Point};
+use super::{blocks, key_lists, keys};
 use crate::disk::session::{Met, Session};
+use crate::disk::temporary_key;
 use crate::exit::Failure;
 use crate::interrupt::Interrupts;
-use quorum::block::content;
 use scsi::reservation::{
-    Answer, AttentionKind, Capabilities, Key, PersistentState, RegisterOptions, ReservationType,
-    ResetScope, Support, Verb,
+    AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support, Verb,
 };
 
 /// Every point of the trial of persistent reservations, in the order in which they are tried; `true`
@@ -114,18 +113,34 @@ enum Who {
     Second,
 }
 
+/// The other side of a trial.
+pub(super) struct Second<'a> {
+    pub(super) host: &'a mut dyn Host,
+    /// Its description, if it is another machine.
+    pub(super) machine: Option<Description>,
+    /// Both nexuses are sessions of one initiator. Hosts are not, so a rule between the two that
+    /// does not hold proves nothing.
+    pub(super) one_initiator: bool,
+}
+
+/// What a trial found.
+pub(super) struct Findings {
+    pub(super) points: Vec<Point>,
+    pub(super) met: Vec<Met>,
+    /// The reservation types under which a write was tried.
+    pub(super) types: Vec<ReservationType>,
+    pub(super) validation: Option<Validation>,
+}
+
 /// The nexuses, the block, and what was found out.
 pub(super) struct Trial<'a> {
-    first: &'a mut Session,
-    second: Option<&'a mut Session>,
+    first: Local<'a>,
+    second: Option<Second<'a>>,
     interrupts: &'a Interrupts,
     can: Capabilities,
-    lba: u64,
-    original: Vec<u8>,
     abort: bool,
     points: Vec<Point>,
-    /// Both nexuses are sessions of one initiator. Hosts are not, so a rule between the two that does not hold proves nothing.
-    one_initiator: bool,
+    types: Vec<ReservationType>,
     /// The rule that did not hold, and ended the trial.
     halted_by: Option<&'static str>,
     /// Why the disk could not be read in between.
@@ -138,44 +153,32 @@ pub(super) struct Trial<'a> {
 struct Halt;
 
 impl<'a> Trial<'a> {
-    /// Is there something in the block that is written back?
-    pub(super) fn is_written(&self) -> bool {
-        content::is_written(&self.original)
-    }
-
-    /// Reads the block that is to be written back.
-    pub(super) fn prepare(
-        first: &'a mut Session,
-        second: Option<&'a mut Session>,
+    pub(super) fn new(
+        first: Local<'a>,
+        second: Option<Second<'a>>,
         interrupts: &'a Interrupts,
         can: Capabilities,
-        lba: u64,
         abort: bool,
-    ) -> Result<Self, Failure> {
-        let mut met = Vec::new();
-        let original = blocks::read(first, 0, lba, 1, &mut met)
-            .map_err(|moved| moved.failure(first.name()))?;
-        let one_initiator = (second.as_deref())
-            .is_some_and(|second| super::second::is_one_initiator(first, second));
-        Ok(Self {
+    ) -> Self {
+        Self {
             first,
             second,
-            one_initiator,
             halted_by: None,
             interrupts,
             can,
-            lba,
-            original,
             abort,
             points: Vec::new(),
+            types: Vec::new(),
             unread: None,
-            met,
-        })
+            met: Vec::new(),
+        }
     }
 
     /// Tries everything, cleans up, and reads back that everything is as before.
-    pub(super) fn run(mut self) -> (Vec<Point>, Vec<Met>) {
+    pub(super) fn run(mut self) -> Findings {
+        let mut validation = None;
         if self.can.persistent == Support::Yes {
+            validation = self.between_machines();
             // A halt is a point that failed: it is in the list.
             let _halted: Result<(), Halt> = self.persistent();
             self.fill(&PERSISTENT);
@@ -187,38 +190,99 @@ impl<'a> Trial<'a> {
             self.fill(&SPC2);
         }
         self.as_before();
-        (self.points, self.met)
+        self.types.sort_unstable();
+        self.types.dedup();
+        Findings {
+            points: self.points,
+            met: self.met,
+            types: self.types,
+            validation,
+        }
+    }
+
+    /// The trial on every path of two machines. It comes first, because it proves that they see the
+    /// same disk: otherwise the second takes no further part.
+    fn between_machines(&mut self) -> Option<Validation> {
+        let (aptpl, abort) = (self.uses_aptpl(), self.uses_abort());
+        let second = self.second.as_mut()?;
+        let hosts = [Description::of(self.first.session), second.machine.take()?];
+        // The disk has no keys yet, so these only have to differ from each other.
+        let mut taken = PersistentState::default();
+        let keys = std::array::from_fn(|_| {
+            let key = temporary_key::fresh(&taken);
+            taken.registrations.push(Registration {
+                key,
+                nexus: None,
+                holder: None,
+                all_target_ports: false,
+            });
+            key
+        });
+        let pair = Pair {
+            hosts: [&mut self.first, &mut *second.host],
+            keys,
+            aptpl,
+            abort,
+            interrupts: self.interrupts,
+            met: &mut self.met,
+        };
+        let validation = pair.run(hosts);
+        self.points.extend(validation.points());
+        if validation.is_same_disk() {
+            self.types.push(pair::KIND);
+        } else {
+            self.second = None;
+        }
+        // Keys that stay are reported at the end of the trial.
+        let _left: Vec<String> = self.remove_keys();
+        Some(validation)
+    }
+
+    fn uses_aptpl(&self) -> bool {
+        self.can.aptpl_capable == Support::Yes
+    }
+
+    fn uses_abort(&self) -> bool {
+        self.abort && self.can.preempt_and_abort != Support::No
+    }
+
+    /// The APTPL state before the trial, which the last REGISTER restores.
+    fn had_aptpl(&self) -> bool {
+        self.can.aptpl_active == Support::Yes
     }
 
     fn persistent(&mut self) -> Result<(), Halt> {
         use ReservationType::{WriteExclusive, WriteExclusiveRegistrantsOnly};
         use Who::{First, Second};
-        let key = keys::fresh(&self.state()?);
-        let aptpl = self.can.aptpl_capable == Support::Yes;
-        self.done("register", First, keys::register(None, Some(key), aptpl))?;
+        let key = temporary_key::fresh(&self.state()?);
+        let aptpl = self.uses_aptpl();
+        self.done("register", First, Command::register(None, Some(key), aptpl))?;
         let registered = self.state()?.has_key(key);
+        self.points.extend(key_lists::compare(self.first.session));
         self.rule("register", registered, "the key does not read back")?;
         if aptpl {
             self.aptpl_is_active();
         }
-        let reserve = |key, kind| Verb::Reserve { key, kind };
+        let reserve = Command::reserve;
         self.done("reserve", First, reserve(key, WriteExclusive))?;
         let held = self.holds(key, WriteExclusive)?;
         self.rule("reserve", held, "the reservation does not read back")?;
+        self.types.push(WriteExclusive);
         self.writes("holder-writes", First, true)?;
         let other = if self.second.is_some() {
             self.writes("stranger-refused", Second, false)?;
             self.reads("stranger-reads");
-            let other = keys::fresh(&self.state()?);
-            let verb = keys::register(None, Some(other), aptpl);
+            let other = temporary_key::fresh(&self.state()?);
+            let verb = Command::register(None, Some(other), aptpl);
             self.done("second-registers", Second, verb)?;
             let registered = self.state()?.has_key(other);
             self.rule("second-registers", registered, "the key does not read back")?;
             self.writes("registrant-refused", Second, false)?;
             let kind = WriteExclusive;
-            self.done("registrants-only", First, Verb::Release { key, kind })?;
+            self.done("registrants-only", First, Command::release(key, kind))?;
             let verb = reserve(key, WriteExclusiveRegistrantsOnly);
             self.done("registrants-only", First, verb)?;
+            self.types.push(WriteExclusiveRegistrantsOnly);
             self.writes("registrants-only", Second, true)?;
             Some(other)
         } else {
@@ -240,22 +304,17 @@ impl<'a> Trial<'a> {
     /// challenger sees its key survive. Gives the key that the second nexus has then.
     fn removes(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<Key, Halt> {
         const NAME: &str = "preempt-removes";
-        let preempt = Verb::Preempt {
-            key,
-            victim: Some(other),
-            kind,
-            abort: false,
-        };
+        let preempt = Command::preempt(key, other, kind, false);
         self.done(NAME, Who::First, preempt)?;
         let removed = !self.state()?.has_key(other);
         let why = "it was answered GOOD, and the key is still registered: no owner could defend this disk";
         self.rule(NAME, removed, why)?;
-        let again = keys::fresh(&self.state()?);
-        let aptpl = self.can.aptpl_capable == Support::Yes;
+        let again = temporary_key::fresh(&self.state()?);
+        let aptpl = self.uses_aptpl();
         self.done(
             "preempt-takes",
             Who::Second,
-            keys::register(None, Some(again), aptpl),
+            Command::register(None, Some(again), aptpl),
         )?;
         Ok(again)
     }
@@ -263,31 +322,26 @@ impl<'a> Trial<'a> {
     /// PREEMPT by the second nexus, and PREEMPT AND ABORT back by the first.
     fn takeovers(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<(), Halt> {
         use Who::{First, Second};
-        let preempt = |key, victim, abort| Verb::Preempt {
-            key,
-            victim: Some(victim),
-            kind,
-            abort,
-        };
+        let preempt = |key, victim, abort| Command::preempt(key, victim, kind, abort);
         self.done("preempt-takes", Second, preempt(other, key, false))?;
         let took = self.holds(other, kind)? && !self.state()?.has_key(key);
         self.rule("preempt-takes", took, "the second nexus does not hold")?;
         self.writes("preempted-refused", First, false)?;
-        let old = keys::register(Some(key), Some(key), false);
-        let refused = matches!(self.act(First, &old), Answer::Conflict { .. });
+        let old = Command::register(Some(key), Some(key), self.uses_aptpl());
+        let refused = matches!(self.act(First, old), Status::Conflict(_));
         self.rule(
             "old-key-refused",
             refused,
             "REGISTER with the old key was not refused",
         )?;
-        if !self.abort || self.can.preempt_and_abort == Support::No {
+        if !self.uses_abort() {
             return Ok(());
         }
-        let again = keys::fresh(&self.state()?);
+        let again = temporary_key::fresh(&self.state()?);
         self.done(
             "abort-takes",
             First,
-            keys::register(None, Some(again), false),
+            Command::register(None, Some(again), self.uses_aptpl()),
         )?;
         self.done("abort-takes", First, preempt(again, other, true))?;
         let took = self.holds(again, kind)?;
@@ -295,57 +349,44 @@ impl<'a> Trial<'a> {
     }
 
     fn unregisters(&mut self) -> Result<(), Halt> {
-        let mut failure = keys::unregister_own(self.first).err();
-        if let Some(second) = self.second.as_deref_mut() {
-            failure = failure.or(keys::unregister_own(second).err());
-        }
-        if let Some(failure) = failure {
-            return self.rule("unregister", false, &failure.message);
+        let aptpl = self.had_aptpl();
+        for who in [Who::First, Who::Second] {
+            if who == Who::First || self.second.is_some() {
+                let status = self.ask(who, &Request::Unregister { aptpl });
+                if status != Status::Done {
+                    return self.rule("unregister", false, &status.words());
+                }
+            }
         }
         let left = keys::ours(&self.state()?);
         self.rule("unregister", left.is_empty(), "a key is still registered")
     }
 
     fn reset_keeps(&mut self, key: Key, kind: ReservationType) -> Result<(), Halt> {
-        let reset = Verb::Reset {
-            scope: ResetScope::Lun,
-            escalate: false,
-        };
-        match self.act(Who::First, &reset) {
-            Answer::Done(_) => {
+        match self.act(Who::First, Command::LunReset) {
+            Status::Done => {
                 let kept = self.holds(key, kind)?;
                 self.rule("reset-keeps", kept, "the reservation is gone")
             }
-            Answer::Unsupported => Ok(()),
-            answer @ (Answer::Conflict { .. }
-            | Answer::Attention(_)
-            | Answer::Refused(_)
-            | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_)) => {
-                let why = self.words(&reset, &answer);
-                self.rule("reset-keeps", false, &why)
-            }
+            Status::Unsupported(_) => Ok(()),
+            Status::Conflict(why) | Status::Failed(why) => self.rule("reset-keeps", false, &why),
         }
     }
 
     fn spc2(&mut self) -> Result<(), Halt> {
         use Who::{First, Second};
-        self.done("spc2-reserve", First, Verb::Spc2Reserve)?;
+        self.done("spc2-reserve", First, Command::Spc2Reserve)?;
         self.rule("spc2-reserve", true, "")?;
         if self.second.is_some() {
-            let shut = |answer: Answer| matches!(answer, Answer::Conflict { .. });
-            let excluded = shut(self.act(Second, &Verb::TestUnitReady));
+            let shut = |status: Status| matches!(status, Status::Conflict(_));
+            let excluded = shut(self.act(Second, Command::TestUnitReady));
             self.rule(
                 "spc2-excludes",
                 excluded,
                 "TEST UNIT READY was answered GOOD there",
             )?;
-            let reset = Verb::Reset {
-                scope: ResetScope::Lun,
-                escalate: false,
-            };
-            if matches!(self.act(Second, &reset), Answer::Done(_)) {
-                let open = !shut(self.act(Second, &Verb::TestUnitReady));
+            if self.act(Second, Command::LunReset) == Status::Done {
+                let open = !shut(self.act(Second, Command::TestUnitReady));
                 self.rule(
                     "spc2-reset-opens",
                     open,
@@ -353,7 +394,7 @@ impl<'a> Trial<'a> {
                 )?;
             }
         }
-        self.done("spc2-release", First, Verb::Spc2Release)?;
+        self.done("spc2-release", First, Command::Spc2Release)?;
         self.rule("spc2-release", true, "")
     }
 
@@ -362,14 +403,15 @@ impl<'a> Trial<'a> {
         let claim = "no key of this check is left, and the bytes are the same";
         let mut wrong = Vec::new();
         if self.can.spc2 == Support::Yes {
-            self.first.perform(0, &Verb::Spc2Release);
+            self.first.session.perform(0, &Verb::Spc2Release);
         }
         if self.can.persistent == Support::Yes {
             wrong.extend(self.remove_keys());
         }
-        match blocks::read(self.first, 0, self.lba, 1, &mut self.met) {
-            Ok(bytes) if bytes == self.original => {}
-            Ok(_) => wrong.push(format!("block {} reads differently", self.lba)),
+        let lba = self.first.lba;
+        match blocks::read(self.first.session, 0, lba, 1, &mut self.met) {
+            Ok(bytes) if bytes == self.first.original => {}
+            Ok(_) => wrong.push(format!("block {lba} reads differently")),
             Err(moved) => wrong.push(moved.words()),
         }
         let answer = if wrong.is_empty() {
@@ -390,12 +432,12 @@ impl<'a> Trial<'a> {
     /// Removes every key of a check from both nexuses; what went wrong.
     fn remove_keys(&mut self) -> Vec<String> {
         let mut wrong = Vec::new();
-        if let Some(second) = self.second.as_deref_mut()
-            && let Err(failure) = keys::unregister_own(second)
-        {
-            wrong.push(failure.message);
+        let aptpl = self.had_aptpl();
+        if self.second.is_some() {
+            let status = self.ask(Who::Second, &Request::Unregister { aptpl });
+            wrong.extend((status != Status::Done).then(|| status.words()));
         }
-        match keys::clean_up(self.first) {
+        match keys::clean_up(self.first.session, aptpl) {
             Ok(left) if left.is_empty() => {}
             Ok(left) => wrong.push(format!("left: {}", crate::args::list(&left))),
             Err(failure) => wrong.push(failure.message),
@@ -404,7 +446,11 @@ impl<'a> Trial<'a> {
     }
 
     fn aptpl_is_active(&mut self) {
-        let active = self.first.capabilities().map(|(can, _)| can.aptpl_active);
+        let active = self
+            .first
+            .session
+            .capabilities()
+            .map(|(can, _)| can.aptpl_active);
         let (answer, why) = match active {
             Ok(Support::Yes) => (Verdict::Passed, None),
             Ok(Support::No) => (Verdict::Failed, Some("PTPL_A reads 0".to_owned())),
@@ -416,90 +462,53 @@ impl<'a> Trial<'a> {
 
     /// A write of the very bytes that are there succeeds, or is refused with a conflict.
     fn writes(&mut self, name: &'static str, who: Who, allowed: bool) -> Result<(), Halt> {
-        let (lba, bytes) = (self.lba, self.original.clone());
-        let mut met = Vec::new();
-        let session = self.session(who);
-        let mut wrote = blocks::write(session, 0, lba, &bytes, &mut met);
-        if allowed && wrote == Moved::Done {
-            wrote = blocks::flush(session, 0);
-        }
-        let reads_back = match (&wrote, allowed) {
-            (Moved::Done, true) => blocks::read(session, 0, lba, 1, &mut met).map_or_else(
-                |moved| Err(moved.words()),
-                |read| {
-                    (read == bytes)
-                        .then_some(())
-                        .ok_or("other bytes were read back".to_owned())
-                },
-            ),
-            (Moved::Refused, false) => Ok(()),
-            (Moved::Done | Moved::Refused | Moved::Failed(_), _) => Err(wrote.words()),
+        let status = self.ask(who, &Request::Write { path: 0 });
+        let holds = if allowed {
+            status == Status::Done
+        } else {
+            matches!(status, Status::Conflict(_))
         };
-        self.met.append(&mut met);
-        let why = reads_back.as_ref().err().cloned().unwrap_or_default();
-        self.rule(name, reads_back.is_ok(), &why)
+        self.rule(name, holds, &status.words())
     }
 
     /// The second nexus reads. A target that refuses is stricter than it must be, and not unsafe.
     fn reads(&mut self, name: &'static str) {
-        let lba = self.lba;
-        let mut met = Vec::new();
-        let read = blocks::read(self.session(Who::Second), 0, lba, 1, &mut met);
-        self.met.append(&mut met);
-        match read {
-            Ok(_) => self.add(name, Verdict::Passed, None),
-            Err(moved) => self.add(name, Verdict::Failed, Some(moved.words())),
+        let status = self.ask(Who::Second, &Request::Read);
+        if status == Status::Done {
+            self.add(name, Verdict::Passed, None);
+        } else {
+            self.add(name, Verdict::Failed, Some(status.words()));
         }
     }
 
-    /// The verb is performed, or the point failed.
-    fn done(&mut self, name: &'static str, who: Who, verb: Verb) -> Result<(), Halt> {
+    /// The command is performed, or the point failed.
+    fn done(&mut self, name: &'static str, who: Who, command: Command) -> Result<(), Halt> {
         if self.interrupts.came() {
             return Err(Halt);
         }
-        match self.act(who, &verb) {
-            Answer::Done(_) => Ok(()),
-            answer @ (Answer::Conflict { .. }
-            | Answer::Attention(_)
-            | Answer::Refused(_)
-            | Answer::Unsupported
-            | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_)) => {
-                let why = self.words(&verb, &answer);
+        match self.act(who, command) {
+            Status::Done => Ok(()),
+            Status::Conflict(why) | Status::Unsupported(why) | Status::Failed(why) => {
                 self.rule(name, false, &why)
             }
         }
     }
 
-    /// One verb, after the attentions of what went before were drained and noted.
-    fn act(&mut self, who: Who, verb: &Verb) -> Answer {
-        let mut met = Vec::new();
-        let session = self.session(who);
-        if !verb.is_read() {
-            let drained = session.perform(0, &Verb::TestUnitReady);
-            session.note(0, &drained, &mut met);
-        }
-        let exchange = session.perform(0, verb);
-        session.note(0, &exchange, &mut met);
-        self.met.append(&mut met);
-        exchange.answer
+    fn act(&mut self, who: Who, command: Command) -> Status {
+        self.ask(who, &Request::Send(command))
     }
 
-    fn words(&self, verb: &Verb, answer: &Answer) -> String {
-        Failure::of_answer(verb, answer, self.first.name())
-            .map_or_else(String::new, |failure| failure.message)
-    }
-
-    fn session(&mut self, who: Who) -> &mut Session {
-        match (who, &mut self.second) {
-            (Who::First, _) => self.first,
-            (Who::Second, Some(second)) => second,
+    fn ask(&mut self, who: Who, request: &Request) -> Status {
+        let response = match (who, &mut self.second) {
+            (Who::First, _) => self.first.ask(request),
+            (Who::Second, Some(second)) => second.host.ask(request),
             (Who::Second, None) => unreachable!("asked only where there is a second nexus"),
-        }
+        };
+        response.noted_in(&mut self.met)
     }
 
     fn state(&mut self) -> Result<PersistentState, Halt> {
-        match self.first.read() {
+        match self.first.session.read() {
             Ok(mut reading) => {
                 self.met.append(&mut reading.met);
                 Ok(reading.state)
@@ -523,7 +532,11 @@ impl<'a> Trial<'a> {
             return Ok(());
         }
         self.halted_by = Some(name);
-        if self.one_initiator && takes_two(name) {
+        let one_initiator = self
+            .second
+            .as_ref()
+            .is_some_and(|second| second.one_initiator);
+        if one_initiator && takes_two(name) {
             let why = format!("{why}, but {ONE_INITIATOR}");
             self.add(name, Verdict::NotProven, Some(why));
         } else {
@@ -552,7 +565,7 @@ impl<'a> Trial<'a> {
                 continue;
             }
             let why = if *needs_two && self.second.is_none() {
-                "it takes a second nexus: --second DISK".to_owned()
+                "it takes a second nexus: --second DISK, or --with HOST".to_owned()
             } else if *name == "abort-takes" && !self.abort {
                 "left out by --no-abort".to_owned()
             } else if self.interrupts.came() {
@@ -602,16 +615,8 @@ impl<'a> Trial<'a> {
 /// Leaves a registration and a reservation with APTPL, to be found after a power cycle.
 pub(super) fn leave_mark(session: &mut Session) -> Result<Key, Failure> {
     let state = session.read()?.state;
-    let mark = keys::fresh_mark(&state);
-    let register = Verb::Register {
-        existing: None,
-        new: Some(mark),
-        options: RegisterOptions {
-            aptpl: true,
-            ..RegisterOptions::default()
-        },
-    };
-    keys::send(session, 0, register)?;
+    let mark = temporary_key::fresh_mark(&state);
+    keys::send(session, 0, temporary_key::register(None, Some(mark), true))?;
     let kind = ReservationType::WriteExclusive;
     keys::send(session, 0, Verb::Reserve { key: mark, kind })?;
     Ok(mark)

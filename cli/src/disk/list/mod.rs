@@ -1,10 +1,12 @@
 //! `qctl disk list`: the disks of this host that can have reservations, from sysfs, unprivileged; and what
 //! this process lacks for which verb.
 //!
-//! Nothing is opened and nothing is sent.
+//! Nothing is opened and nothing is sent, except with `--reservations`.
 
 mod privileges;
+mod reservations;
 
+use super::session::About;
 use super::view;
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -15,16 +17,34 @@ use scsi::disk::{Identity, Usage};
 use scsi::linux::{Listed, ListedKind, Roots};
 use scsi::reservation::ResetScope;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::Duration;
 
 /// `qctl disk list`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
+--reservations asks all disks in parallel, and a multipath map in place of its
+paths. Disks that are slow to answer are printed last. If a disk cannot be read,
+the command exits with that error's code after printing the others.
+
 Examples:
   qctl disk list
+  qctl disk list --reservations
   qctl --json disk list | jq -r '.disks[] | select(.uses == []) | .name'")]
-pub(crate) struct Args {}
+pub(crate) struct Args {
+    /// Ask each disk who holds it
+    #[arg(long)]
+    reservations: bool,
+    /// With --reservations: ask these disks instead of all disks of this host
+    #[arg(value_name = "DISK", requires = "reservations")]
+    disks: Vec<String>,
+    /// How long one command may take
+    #[arg(long, value_name = "DURATION", default_value = "10s", requires = "reservations",
+          value_parser = crate::args::positive_duration)]
+    timeout: Duration,
+}
 
 /// One disk of this host.
 #[derive(Clone, Debug)]
@@ -69,6 +89,17 @@ impl Access {
 impl Args {
     /// Prints the disks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        if self.reservations {
+            let named = self.disks.into_iter().map(|name| About {
+                name,
+                identity: Identity::default(),
+            });
+            let mut disks: Vec<About> = named.collect();
+            if disks.is_empty() {
+                disks = whole_disks();
+            }
+            return reservations::print(&disks, self.timeout, context);
+        }
         let disks = disks();
         let privileges = Privileges::of_this_process(Path::new("/proc/self/status"));
         context.output.report(&List { disks, privileges })?;
@@ -80,6 +111,20 @@ impl Args {
 fn disks() -> Vec<Entry> {
     let listed = scsi::linux::list(&Roots::default());
     listed.into_iter().map(Entry::of).collect()
+}
+
+/// The disks of this host, without those that are paths of a multipath map.
+pub(super) fn whole_disks() -> Vec<About> {
+    let listed = scsi::linux::list(&Roots::default());
+    let paths: BTreeSet<String> = listed.iter().flat_map(|disk| disk.paths.clone()).collect();
+    let whole = listed
+        .into_iter()
+        .filter(|disk| !paths.contains(&disk.node));
+    let about = |disk: Listed| About {
+        name: disk.node,
+        identity: disk.identity,
+    };
+    whole.map(about).collect()
 }
 
 impl Entry {
@@ -167,7 +212,7 @@ impl Report for List {
 }
 
 fn entry_json(disk: &Entry) -> Value {
-    let about = super::session::About {
+    let about = About {
         name: disk.name.clone(),
         identity: disk.identity.clone(),
     };

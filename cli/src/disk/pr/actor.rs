@@ -1,7 +1,8 @@
 //! Which of this host's paths acts, and under which key.
 
+use super::own_key;
 use crate::args::KeyArg;
-use crate::disk::own::{self, CannotTell, Own};
+use crate::disk::own::Own;
 use crate::disk::session::{Reading, Session};
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
@@ -16,8 +17,8 @@ pub(super) struct Actor {
     pub(super) key: Key,
 }
 
-/// The path and key of this host that may act: the holder's if one of them holds, else the first that is
-/// registered. A key that the user gives is taken at his word; the disk checks it.
+/// The working path and key of this host that may act: the holder's if one of them holds, else the
+/// first that is registered. A key that the user gives is taken at his word; the disk checks it.
 pub(super) fn find(
     session: &Session,
     reading: &Reading,
@@ -30,19 +31,36 @@ pub(super) fn find(
         .entries()
         .filter(|(entry, _)| given.is_none_or(|key| key == entry.key))
         .filter_map(|(entry, own)| match own {
-            Own::Path(path) => Some((
+            Own::Path(path) if session.working().contains(&path) => Some((
                 Actor {
                     path,
                     key: entry.key,
                 },
                 entry.holder == Some(true),
             )),
-            Own::Other | Own::Unknown => None,
+            Own::Path(_) | Own::Other | Own::Unknown => None,
         })
         .collect();
     let holder = mine.iter().find(|(_, holds)| *holds);
     if let Some((actor, _)) = holder.or_else(|| mine.first()) {
         return Ok(*actor);
+    }
+    let dead = reading.entries().find(|(entry, own)| {
+        given.is_none_or(|key| key == entry.key) && own_key::is_dead_path(session, entry, *own)
+    });
+    if let Some((entry, _)) = dead {
+        return Err(Failure::new(
+            Exit::No,
+            format!(
+                "this host is registered on {} only through a path that is down",
+                session.name()
+            ),
+            format!(
+                "qctl disk pr register {} --key {}   (then repeat the command)",
+                quoted(session.name()),
+                entry.key
+            ),
+        ));
     }
     match given {
         Some(key) => Ok(Actor { path: 0, key }),
@@ -58,17 +76,29 @@ pub(super) fn find(
     }
 }
 
-/// The key that this path has registered.
-pub(super) fn registered(
-    session: &Session,
-    reading: &Reading,
-    path: usize,
-) -> Result<Option<Key>, Failure> {
-    own::key_of_path(&reading.state, &reading.own, path)
-        .map_err(|CannotTell| cannot_tell(session.name()))
+/// The working paths that have the actor's key. If the nexuses are not known, every path is taken
+/// to have it when it is registered at least as often as there are paths.
+pub(super) fn paths_with_key(session: &Session, reading: &Reading, actor: Actor) -> Vec<usize> {
+    let with_key = || {
+        reading
+            .entries()
+            .filter(|(entry, _)| entry.key == actor.key)
+    };
+    let known: Vec<usize> = (session.working())
+        .filter(|path| with_key().any(|(_, own)| own == Own::Path(*path)))
+        .collect();
+    let unknown = with_key().filter(|(_, own)| *own == Own::Unknown).count();
+    if !known.is_empty() {
+        known
+    } else if unknown >= session.working().len() {
+        session.working().collect()
+    } else {
+        vec![actor.path]
+    }
 }
 
-fn cannot_tell(disk: &str) -> Failure {
+/// The failure for a disk that does not report whose each key is.
+pub(super) fn cannot_tell(disk: &str) -> Failure {
     Failure::usage(
         format!(
             "{disk} does not tell which nexus registered which key, so this host's own key is not known"

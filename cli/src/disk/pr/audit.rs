@@ -2,9 +2,9 @@
 //!
 //! The findings are values; `repair` acts on the same ones.
 
-use crate::Context;
+use super::action::{Done, Query};
 use crate::disk::own::Own;
-use crate::disk::session::{About, DiskArg, Reading, Session};
+use crate::disk::session::{About, Reading, Session};
 use crate::disk::view;
 use crate::exit::{Exit, Failure};
 use crate::output::{GOOD, Report, WARN};
@@ -20,10 +20,7 @@ Ends with 0 when nothing is wrong, with 36 when something is.
 
 Examples:
   qctl disk pr audit /dev/mapper/quorum")]
-pub(crate) struct Args {
-    #[command(flatten)]
-    disk: DiskArg,
-}
+pub(super) struct Args {}
 
 /// Something about the registrations that is not as it should be.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,25 +52,23 @@ pub(super) enum Finding {
     CannotTell,
 }
 
-impl Args {
-    /// Prints the findings.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut session = Session::open_to_look(&self.disk, context)?;
+impl Query for Args {
+    fn ask(&self, session: &mut Session) -> Result<Done, Failure> {
         let reading = session.read()?;
-        let findings = findings(&session, &reading);
+        let findings = findings(session, &reading);
         let exit = if findings.is_empty() {
             Exit::Done
         } else {
             Exit::No
         };
-        context.output.report(&AuditReport {
+        let report = AuditReport {
             about: session.about(),
             paths: reading.paths.clone(),
             key: own_key(&reading),
             findings,
             reading,
-        })?;
-        Ok(exit)
+        };
+        Ok((Box::new(report), exit))
     }
 }
 
@@ -175,7 +170,8 @@ impl Finding {
                 nexus,
                 earlier_session: true,
             } => format!(
-                "{key} is registered at {nexus} too: an earlier session of this host (its ISID changed)"
+                "{key} is registered at {nexus} too: an earlier session of this host (its ISID \
+                 changed); `repair --own-key` removes it"
             ),
             Self::KeyElsewhere {
                 key,

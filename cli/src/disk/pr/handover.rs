@@ -1,17 +1,17 @@
 //! `move` and `replace-lost`: a reservation gets another holder without anybody's being preempted.
 
+use super::action::{Operation, Prepared};
 use super::actor::{self, Actor};
 use super::hold;
-use crate::Context;
 use crate::args::{self, KeyArg};
+use crate::disk::aptpl::AptplArgs;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::guard;
-use crate::disk::plan::{Consent, Plan};
-use crate::disk::session::{DiskArg, Session};
+use crate::disk::plan::Consent;
+use crate::disk::session::{Reading, Session};
 use crate::disk::view;
 use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
 use crate::named;
 use scsi::reservation::{Key, ReservationType, Verb};
 use scsi::wire::transport_id::TransportId;
@@ -26,9 +26,7 @@ of all registrants.
 Examples:
   qctl disk pr move DISK --to iqn.2026-01.example:node2 --target-port 1 \\
       --new-key 0x1a2c --dry-run")]
-pub(crate) struct MoveArgs {
-    #[command(flatten)]
-    disk: DiskArg,
+pub(super) struct MoveArgs {
     /// The initiator port that shall hold, as `qctl disk show` prints it
     #[arg(long, value_name = "INITIATOR", value_parser = args::initiator)]
     to: TransportId,
@@ -41,9 +39,8 @@ pub(crate) struct MoveArgs {
     /// Unregister this host afterwards
     #[arg(long)]
     unregister: bool,
-    /// APTPL: registrations and reservation survive a power loss of the target
-    #[arg(long)]
-    aptpl: bool,
+    #[command(flatten)]
+    aptpl: AptplArgs,
     /// This host's key; without it, what the disk tells
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
@@ -60,9 +57,7 @@ and holds.
 
 Examples:
   qctl disk pr replace-lost DISK --new-key 0x1a2c --type we --dry-run")]
-pub(crate) struct ReplaceLostArgs {
-    #[command(flatten)]
-    disk: DiskArg,
+pub(super) struct ReplaceLostArgs {
     /// The key that this host shall have
     #[arg(long, value_name = "KEY")]
     new_key: KeyArg,
@@ -73,13 +68,13 @@ pub(crate) struct ReplaceLostArgs {
     consent: Consent,
 }
 
-impl MoveArgs {
-    /// Moves the reservation.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
-        let actor = actor::find(&session, &reading, self.key.as_ref())?;
+impl Operation for MoveArgs {
+    fn consent(&self) -> Option<&Consent> {
+        Some(&self.consent)
+    }
+
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
+        let actor = actor::find(session, reading, self.key.as_ref())?;
         let new = self.new_key.resolve(&reading.state, session.name())?;
         let held = view::reservation_words(reading.state.reservation.as_ref());
         if !reading.state.is_held_by(actor.key) {
@@ -92,6 +87,7 @@ impl MoveArgs {
                 "only the holder can move it",
             ));
         }
+        let aptpl = self.aptpl.resolve(session)?;
         let mut losses = vec![format!(
             "this host ({}) loses the reservation: {held}",
             actor.key
@@ -108,8 +104,8 @@ impl MoveArgs {
                     key: actor.key,
                     new,
                     unregister: self.unregister,
-                    aptpl: self.aptpl,
-                    to: self.to,
+                    aptpl: aptpl.bit,
+                    to: self.to.clone(),
                     relative_target_port: self.target_port,
                 },
             }],
@@ -117,18 +113,12 @@ impl MoveArgs {
             spc2: false,
             remarks: session.disk.remarks.clone(),
         };
-        let before = Condition::of_reading(reading);
-        let plan = Plan::new(
-            &session,
-            &before,
-            &change,
+        Ok(Prepared {
             losses,
-            guard::in_use(&session.disk),
-        );
-        if self.consent.given(&session, context, plan)? {
-            change::make(&mut session, context, &interrupts, before, &change)?;
-        }
-        Ok(Exit::Done)
+            refusals: guard::in_use(&session.disk),
+            aptpl: Some(aptpl),
+            ..change.into()
+        })
     }
 }
 
@@ -142,12 +132,12 @@ fn is_moved(after: &Condition, new: Key, disk: &str) -> Result<(), Failure> {
     Err(change::reads_otherwise(&what, disk))
 }
 
-impl ReplaceLostArgs {
-    /// Replaces the lost reservation.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
+impl Operation for ReplaceLostArgs {
+    fn consent(&self) -> Option<&Consent> {
+        Some(&self.consent)
+    }
+
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
         let new = self.new_key.resolve(&reading.state, session.name())?;
         let losses = reading
             .entries()
@@ -169,17 +159,10 @@ impl ReplaceLostArgs {
             spc2: false,
             remarks: session.disk.remarks.clone(),
         };
-        let before = Condition::of_reading(reading);
-        let plan = Plan::new(
-            &session,
-            &before,
-            &change,
+        Ok(Prepared {
             losses,
-            guard::in_use(&session.disk),
-        );
-        if self.consent.given(&session, context, plan)? {
-            change::make(&mut session, context, &interrupts, before, &change)?;
-        }
-        Ok(Exit::Done)
+            refusals: guard::in_use(&session.disk),
+            ..change.into()
+        })
     }
 }

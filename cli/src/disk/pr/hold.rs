@@ -1,17 +1,19 @@
 //! `reserve` and `release`.
 
+use super::action::{Operation, Prepared};
 use super::actor::{self, Actor};
-use crate::Context;
+use super::own_key::{self, OwnPreempt};
 use crate::args::KeyArg;
+use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::session::{DiskArg, Session};
+use crate::disk::own::Own;
+use crate::disk::session::{Reading, Session};
 use crate::disk::view;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::interrupt::Interrupts;
 use crate::named;
 use crate::words::quoted;
-use scsi::reservation::{Reservation, ReservationType, Verb};
+use scsi::reservation::{Key, ReservationType, Verb};
 
 /// `qctl disk pr reserve`.
 #[derive(clap::Args, Debug)]
@@ -20,9 +22,7 @@ This host must be registered. Ends with 24 when another holds a reservation.
 
 Examples:
   qctl disk pr reserve /dev/sdb --type we-ro")]
-pub(crate) struct ReserveArgs {
-    #[command(flatten)]
-    disk: DiskArg,
+pub(super) struct ReserveArgs {
     /// What the others may do; scsi:5 and nvme:3 name a type by its number
     #[arg(long = "type", value_name = "TYPE", value_parser = named::kind())]
     kind: ReservationType,
@@ -37,11 +37,13 @@ pub(crate) struct ReserveArgs {
 Only the holder can release. A disk answers GOOD to a registered nexus that does
 not hold, and does nothing; qctl looks first, says so, and ends with 24.
 
+If the path that holds is down, a working path takes the reservation over and
+releases it, provided that the disk shows that only this host has the key and
+nothing on this host uses the disk. Otherwise the command exits with 36.
+
 Examples:
   qctl disk pr release /dev/sdb")]
-pub(crate) struct ReleaseArgs {
-    #[command(flatten)]
-    disk: DiskArg,
+pub(super) struct ReleaseArgs {
     /// The type that is held; without it, what the disk tells
     #[arg(long = "type", value_name = "TYPE", value_parser = named::kind())]
     kind: Option<ReservationType>,
@@ -50,13 +52,9 @@ pub(crate) struct ReleaseArgs {
     key: Option<KeyArg>,
 }
 
-impl ReserveArgs {
-    /// Reserves.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
-        let actor = actor::find(&session, &reading, self.key.as_ref())?;
+impl Operation for ReserveArgs {
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
+        let actor = actor::find(session, reading, self.key.as_ref())?;
         let kind = self.kind;
         let disk = session.name().to_owned();
         let verb = Verb::Reserve {
@@ -73,9 +71,7 @@ impl ReserveArgs {
             spc2: false,
             remarks: session.disk.remarks.clone(),
         };
-        let before = Condition::of_reading(reading);
-        change::make(&mut session, context, &interrupts, before, &change)?;
-        Ok(Exit::Done)
+        Ok(change.into())
     }
 }
 
@@ -107,13 +103,9 @@ pub(super) fn is_held(
     .outcome(Outcome::Done))
 }
 
-impl ReleaseArgs {
-    /// Releases.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
-        let actor = actor::find(&session, &reading, self.key.as_ref())?;
+impl Operation for ReleaseArgs {
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
+        let actor = actor::find(session, reading, self.key.as_ref())?;
         let held = match reading.state.reservation {
             Some(held) if reading.state.is_held_by(actor.key) => held,
             other => {
@@ -134,36 +126,85 @@ impl ReleaseArgs {
                 ));
             }
         };
-        let kind = self.kind.unwrap_or(held.kind);
+        let mut remarks = session.disk.remarks.clone();
+        let release = |path| Step {
+            path,
+            verb: Verb::Release {
+                key: actor.key,
+                kind: self.kind.unwrap_or(held.kind),
+            },
+        };
+        let holder = (reading.entries()).find(|(entry, _)| entry.holder == Some(true));
+        let holder = (holder.map(|(_, own)| own))
+            .filter(|own| !own_key::has_twin(session, reading, actor.key, *own))
+            .unwrap_or(Own::Unknown);
+        let steps = if held.key.is_none() || holder == Own::Path(actor.path) {
+            vec![release(actor.path)]
+        } else if holder == Own::Unknown {
+            // RELEASE through a registered path that does not hold changes nothing.
+            let paths = actor::paths_with_key(session, reading, actor);
+            paths.into_iter().map(release).collect()
+        } else if own_key::is_only_on_own_paths(session, reading, actor.key)
+            && session.disk.usages.is_empty()
+            && self.kind.is_none_or(|kind| kind == held.kind)
+        {
+            let aptpl = Aptpl::keep(session)?;
+            let preempt = OwnPreempt {
+                session,
+                reading,
+                actor,
+                kind: None,
+                abort: false,
+                aptpl,
+            };
+            remarks.push(
+                "the path that held the reservation is down and loses its registration; when it is \
+                 back, `qctl disk pr repair` registers it"
+                    .to_owned(),
+            );
+            let released = vec![release(actor.path)];
+            [preempt.preempt_steps(), released, preempt.register_steps()].concat()
+        } else {
+            return Err(held_elsewhere(session.name(), actor.key));
+        };
+        // Where the holder is not known, another registration of the key may be the one that holds.
+        let with_key = reading
+            .entries()
+            .filter(|(entry, _)| entry.key == actor.key);
+        let may_be_elsewhere = holder == Own::Unknown && with_key.count() > steps.len();
         let disk = session.name().to_owned();
-        let verb = Verb::Release {
-            key: actor.key,
-            kind,
+        let expectation = move |after: &Condition| {
+            // Another host may hold it by now: then it was released all the same.
+            if change::read_back_of(after, &disk)?.state.reservation != Some(held) {
+                Ok(())
+            } else if may_be_elsewhere && held.key.is_some() {
+                Err(held_elsewhere(&disk, actor.key).outcome(Outcome::Done))
+            } else {
+                let what = "the reservation is still there";
+                Err(change::reads_otherwise(what, &disk))
+            }
         };
         let change = Change {
             name: "PR RELEASE",
-            steps: vec![Step {
-                path: actor.path,
-                verb,
-            }],
-            expectation: Box::new(move |after| is_released(after, held, &disk)),
+            steps,
+            expectation: Box::new(expectation),
             spc2: false,
-            remarks: session.disk.remarks.clone(),
+            remarks,
         };
-        let before = Condition::of_reading(reading);
-        change::make(&mut session, context, &interrupts, before, &change)?;
-        Ok(Exit::Done)
+        Ok(change.into())
     }
 }
 
-fn is_released(after: &Condition, held: Reservation, disk: &str) -> Result<(), Failure> {
-    let reading = change::read_back_of(after, disk)?;
-    // Another may hold it by now: then it was released all the same.
-    if reading.state.reservation == Some(held) {
-        return Err(change::reads_otherwise(
-            "the reservation is still there",
-            disk,
-        ));
-    }
-    Ok(())
+fn held_elsewhere(disk: &str, key: Key) -> Failure {
+    Failure::new(
+        Exit::No,
+        format!(
+            "the reservation was not released: {key} holds it through another nexus, which is a \
+             path that is down, an old session, or another host with the same key"
+        ),
+        format!(
+            "{}   (takes it over; then release it)",
+            own_key::command(disk, key)
+        ),
+    )
 }

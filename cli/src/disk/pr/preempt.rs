@@ -1,43 +1,25 @@
-//! `clear` and `preempt`: what takes something from others, with what it takes.
+//! `preempt`: removes a key's registrations, and takes over its reservation.
 //!
 //! GOOD from PREEMPT is not "I hold it": it takes over only when the victim is the holder, so the state
 //! is read back and judged by that (SPC-4 5.13.11.2.5).
 
+use super::action::{Operation, Prepared};
 use super::actor::{self, Actor};
-use super::hold;
-use crate::Context;
+use super::own_key::{self, OwnPreempt};
+use super::{hold, register};
 use crate::args::KeyArg;
+use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::guard;
 use crate::disk::own::Own;
-use crate::disk::plan::{Consent, Plan};
-use crate::disk::session::{DiskArg, Reading, Session};
-use crate::disk::view;
+use crate::disk::plan::Consent;
+use crate::disk::session::{Reading, Session};
+use crate::disk::{guard, view};
 use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
 use crate::named;
 use crate::words::quoted;
 use scsi::reservation::{Key, ReservationType, Verb};
-
-/// `qctl disk pr clear`.
-#[derive(clap::Args, Debug)]
-#[command(after_help = "\
-This host must be registered. Every other host loses its registration, and is
-told so by an attention.
-
-Examples:
-  qctl disk pr clear DISK    prints what would happen, and a token
-  qctl disk pr clear DISK --yes --if TOKEN")]
-pub(crate) struct ClearArgs {
-    #[command(flatten)]
-    disk: DiskArg,
-    /// This host's key; without it, what the disk tells
-    #[arg(long, value_name = "KEY")]
-    key: Option<KeyArg>,
-    #[command(flatten)]
-    consent: Consent,
-}
+use std::str::FromStr;
 
 /// `qctl disk pr preempt`.
 #[derive(clap::Args, Debug)]
@@ -46,18 +28,28 @@ This host must be registered. Preempting the holder takes its reservation over;
 preempting anybody else removes its registrations and takes nothing. Without
 --no-abort its queued commands are aborted too.
 
+Under an All Registrants type no key is the holder's. There --victim holder, or
+0x0, removes every other registrant and takes the reservation in one step.
+
+--own-key preempts this host's own key. That removes it from dead paths and old
+sessions, or changes the type without a gap. The working paths are registered
+again.
+
 Examples:
   qctl disk pr preempt DISK --victim 0x1a2b
       prints what would happen, and a token
   qctl disk pr preempt DISK --victim 0x1a2b --yes --if TOKEN
   qctl disk pr preempt DISK --victim nexus:iqn.2026-01.example:node2 \\
-      --no-abort --dry-run")]
-pub(crate) struct PreemptArgs {
-    #[command(flatten)]
-    disk: DiskArg,
-    /// Whose registrations go
-    #[arg(long, value_name = "KEY")]
-    victim: KeyArg,
+      --no-abort --dry-run
+  qctl disk pr preempt DISK --victim holder
+  qctl disk pr preempt DISK --own-key --type ea-ro")]
+pub(super) struct Args {
+    /// Whose registrations go: a key, or `holder`
+    #[arg(long, value_name = "KEY", required_unless_present = "own_key")]
+    victim: Option<Victim>,
+    /// Allow this host's own key as the victim; without --victim, it is the victim
+    #[arg(long)]
+    own_key: bool,
     /// PREEMPT, not PREEMPT AND ABORT
     #[arg(long)]
     no_abort: bool,
@@ -71,124 +63,207 @@ pub(crate) struct PreemptArgs {
     consent: Consent,
 }
 
-impl ClearArgs {
-    /// Clears.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
-        let actor = actor::find(&session, &reading, self.key.as_ref())?;
-        let losses = losses_of_clear(&reading);
-        let disk = session.name().to_owned();
-        let change = Change {
-            name: "PR CLEAR",
-            steps: vec![Step {
-                path: actor.path,
-                verb: Verb::Clear { key: actor.key },
-            }],
-            expectation: Box::new(move |after| is_cleared(after, &disk)),
-            spc2: false,
-            remarks: session.disk.remarks.clone(),
-        };
-        let before = Condition::of_reading(reading);
-        let refusals = guard::in_use(&session.disk);
-        let plan = Plan::new(&session, &before, &change, losses, refusals);
-        if self.consent.given(&session, context, plan)? {
-            change::make(&mut session, context, &interrupts, before, &change)?;
+/// The argument of `--victim`.
+#[derive(Clone, Debug)]
+enum Victim {
+    Key(KeyArg),
+    /// The holder's key, or key 0 under an All Registrants type.
+    Holder,
+    /// Key 0, which is valid only under an All Registrants type.
+    Zero,
+}
+
+impl FromStr for Victim {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let digits = text.strip_prefix("0x").unwrap_or(text);
+        if text == "holder" {
+            Ok(Self::Holder)
+        } else if !digits.is_empty() && digits.bytes().all(|digit| digit == b'0') {
+            Ok(Self::Zero)
+        } else {
+            text.parse().map(Self::Key)
         }
-        Ok(Exit::Done)
     }
 }
 
-fn losses_of_clear(reading: &Reading) -> Vec<String> {
-    let held = reading.state.reservation.as_ref();
-    let mut losses: Vec<String> = reading
-        .entries()
-        .map(|(entry, own)| {
-            let whose = match own {
-                Own::Path(_) => " (this host)",
-                Own::Other | Own::Unknown => "",
-            };
-            let nexus = view::nexus_words(entry);
-            format!("{} at {nexus}{whose} loses its registration", entry.key)
-        })
-        .collect();
-    if held.is_some() {
-        let held = view::reservation_words(held);
-        losses.push(format!(
-            "the reservation is gone: {held}; anybody may write"
-        ));
-    }
-    losses
-}
-
-fn is_cleared(after: &Condition, disk: &str) -> Result<(), Failure> {
-    let state = &change::read_back_of(after, disk)?.state;
-    // Others may register again within the moment; what must be gone is the reservation.
-    if state.reservation.is_none() {
-        return Ok(());
-    }
-    let held = view::reservation_words(state.reservation.as_ref());
-    let what = format!("a reservation is there (another may have taken it just now): {held}");
-    Err(change::reads_otherwise(&what, disk))
-}
-
-impl PreemptArgs {
-    /// Preempts.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
-        let actor = actor::find(&session, &reading, self.key.as_ref())?;
-        let victim = self.victim.resolve(&reading.state, session.name())?;
-        let kind = self.kind_to_hold(&reading);
-        let effect = effect_of_preempt(&reading, victim, !self.no_abort);
-        if !reading.state.has_key(victim) {
-            return Err(Failure::new(
-                Exit::NoSuch,
-                format!("{victim} is not registered on {}", session.name()),
+impl Victim {
+    /// The key to preempt, or `None` for all other registrants.
+    fn resolve(&self, reading: &Reading, disk: &str) -> Result<Option<Key>, Failure> {
+        let state = &reading.state;
+        let missing = |message| {
+            let next = format!("qctl disk show {}   (who is registered)", quoted(disk));
+            Failure::new(Exit::NoSuch, message, next)
+        };
+        match (self, state.reservation) {
+            (Self::Key(key), _) => match key.resolve(state, disk)? {
+                key if state.has_key(key) => Ok(Some(key)),
+                key => Err(missing(format!("{key} is not registered on {disk}"))),
+            },
+            (Self::Holder, Some(held)) => Ok(held.key),
+            (Self::Holder, None) => Err(missing(format!("{disk} has no reservation"))),
+            (Self::Zero, Some(held)) if held.kind.all_registrants() => Ok(None),
+            (Self::Zero, held) => Err(Failure::usage(
                 format!(
-                    "qctl disk show {}   (who is registered)",
-                    quoted(session.name())
+                    "key 0 can be preempted only under an All Registrants type; in force: {}",
+                    view::reservation_words(held.as_ref())
                 ),
-            ));
+                "name a key, or use --victim holder",
+            )),
         }
-        let takes = effect.takes;
-        let disk = session.name().to_owned();
-        let verb = Verb::Preempt {
-            key: actor.key,
-            victim: Some(victim),
-            kind,
-            abort: !self.no_abort,
+    }
+}
+
+impl Operation for Args {
+    fn consent(&self) -> Option<&Consent> {
+        Some(&self.consent)
+    }
+
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
+        if let Some(zero @ Victim::Zero) = &self.victim {
+            // An invalid argument is reported before anything about this host.
+            zero.resolve(reading, session.name())?;
+        }
+        let actor = actor::find(session, reading, self.key.as_ref())?;
+        let victim = match &self.victim {
+            Some(victim) => victim.resolve(reading, session.name())?,
+            None => Victim::Key(KeyArg::Value(actor.key)).resolve(reading, session.name())?,
         };
-        let change = Change {
-            name: verb.name(),
-            steps: vec![Step {
-                path: actor.path,
-                verb,
-            }],
-            expectation: Box::new(move |after| {
-                is_preempted(after, actor, victim, takes, kind, &disk)
-            }),
-            spc2: false,
-            remarks: session.disk.remarks.clone(),
+        let Some(victim) = victim else {
+            return self.of_all_registrants(session, reading, actor);
         };
-        let mut refusals = guard::in_use(&session.disk);
         let own_keys = reading.entries().filter_map(|(entry, own)| match own {
             Own::Path(_) => Some(entry.key),
             Own::Other | Own::Unknown => None,
         });
-        refusals.extend(
-            own_keys
-                .chain([actor.key])
-                .find_map(|own| guard::own_key(victim, own)),
-        );
-        let before = Condition::of_reading(reading);
-        let plan = Plan::new(&session, &before, &change, effect.words, refusals);
-        if self.consent.given(&session, context, plan)? {
-            change::make(&mut session, context, &interrupts, before, &change)?;
+        let is_own = (own_keys.chain([actor.key])).find_map(|own| guard::own_key(victim, own));
+        if is_own.is_some() && self.own_key {
+            own_key::refuse_type_change(reading, victim, self.kind)?;
+            // If only a dead path has the victim's key, another key of this host preempts it below.
+            if let Ok(actor) = actor::find(session, reading, Some(&KeyArg::Value(victim))) {
+                let aptpl = Aptpl::keep(session)?;
+                let preempt = OwnPreempt {
+                    session,
+                    reading,
+                    actor,
+                    kind: self.kind,
+                    abort: !self.no_abort,
+                    aptpl,
+                };
+                return Ok(preempt.prepare(self.step(reading, actor, None).verb.name()));
+            }
         }
-        Ok(Exit::Done)
+        let mut prepared = self.of_key(session, reading, actor, victim);
+        if let Some(why) = is_own.filter(|_| !self.own_key) {
+            if prepared.refusals.is_empty() {
+                let remedy = "add --own-key, which also registers the working paths again";
+                prepared.remedy = Some(remedy.to_owned());
+            }
+            prepared.refusals.push(why);
+        }
+        Ok(prepared)
+    }
+}
+
+impl Args {
+    fn of_key(&self, session: &Session, reading: &Reading, actor: Actor, victim: Key) -> Prepared {
+        let kind = self.kind_to_hold(reading);
+        let Effect { words, takes } = effect_of_preempt(reading, victim, !self.no_abort);
+        let mut remarks = session.disk.remarks.clone();
+        if !takes && (reading.state.reservation).is_some_and(|held| held.kind != kind) {
+            remarks.push(format!(
+                "--type {kind} has no effect, because the reservation is not taken over; \
+                 --victim holder takes it"
+            ));
+        }
+        let step = self.step(reading, actor, Some(victim));
+        let disk = session.name().to_owned();
+        let change = Change {
+            name: step.verb.name(),
+            steps: vec![step],
+            expectation: Box::new(move |after| {
+                is_preempted(after, actor, victim, takes, kind, &disk)
+            }),
+            spc2: false,
+            remarks,
+        };
+        Prepared {
+            losses: words,
+            refusals: guard::in_use(&session.disk),
+            ..change.into()
+        }
+    }
+
+    /// PREEMPT of key 0. It unregisters every other nexus, including this host's other paths.
+    fn of_all_registrants(
+        &self,
+        session: &mut Session,
+        reading: &Reading,
+        actor: Actor,
+    ) -> Result<Prepared, Failure> {
+        let kind = self.kind_to_hold(reading);
+        let aptpl = Aptpl::keep(session)?;
+        let mut steps = vec![self.step(reading, actor, None)];
+        steps.extend(own_key::register_other_paths(
+            session, reading, actor, &aptpl,
+        ));
+        let paths: Vec<usize> = steps.iter().map(|step| step.path).collect();
+        let others = reading
+            .entries()
+            .filter(|(_, own)| *own != Own::Path(actor.path));
+        let mut losses: Vec<String> = others
+            .map(|(entry, own)| {
+                let exception = match own {
+                    Own::Path(path) if paths.contains(&path) => ", and is registered again",
+                    Own::Unknown if entry.key == actor.key => {
+                        ", unless it is a working path of this host"
+                    }
+                    Own::Path(_) | Own::Other | Own::Unknown => "",
+                };
+                let nexus = view::nexus_words(entry);
+                format!("{} at {nexus} loses its registration{exception}", entry.key)
+            })
+            .collect();
+        losses.push(format!(
+            "this host takes the reservation, as {}",
+            kind.words()
+        ));
+        let before = reading.state.clone();
+        let disk = session.name().to_owned();
+        let expectation = move |after: &Condition| {
+            let now = &change::read_back_of(after, &disk)?.state;
+            let mut victims = before.registrations.iter().map(|entry| entry.key);
+            if let Some(key) = victims.find(|key| *key != actor.key && now.has_key(*key)) {
+                let what = format!("{key} is registered (still, or again)");
+                return Err(change::reads_otherwise(&what, &disk));
+            }
+            register::is_registered(after, actor.key, &paths, &disk)?;
+            hold::is_held(after, actor, kind, &disk)
+        };
+        let change = Change {
+            name: steps[0].verb.name(),
+            steps,
+            expectation: Box::new(expectation),
+            spc2: false,
+            remarks: session.disk.remarks.clone(),
+        };
+        Ok(Prepared {
+            losses,
+            refusals: guard::in_use(&session.disk),
+            ..change.into()
+        })
+    }
+
+    fn step(&self, reading: &Reading, actor: Actor, victim: Option<Key>) -> Step {
+        let verb = Verb::Preempt {
+            key: actor.key,
+            victim,
+            kind: self.kind_to_hold(reading),
+            abort: !self.no_abort,
+        };
+        let path = actor.path;
+        Step { path, verb }
     }
 
     /// The type of the command; it counts only when the victim is the holder, and then stays the same

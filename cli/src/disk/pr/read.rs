@@ -1,7 +1,7 @@
 //! The verbs that read: `keys`, `holder`, `status`, `capabilities`.
 
-use crate::Context;
-use crate::disk::session::{About, DiskArg, Met, Reading, Session};
+use super::action::{Done, Query};
+use crate::disk::session::{About, Met, Reading, Session};
 use crate::disk::{capabilities, view};
 use crate::exit::{Exit, Failure};
 use crate::output::Report;
@@ -15,10 +15,7 @@ use std::io::{self, Write};
 Examples:
   qctl disk pr keys /dev/sdb
   qctl --json disk pr keys /dev/sdb | jq -r '.keys[]'")]
-pub(crate) struct KeysArgs {
-    #[command(flatten)]
-    disk: DiskArg,
-}
+pub(super) struct KeysArgs {}
 
 /// `qctl disk pr holder`.
 #[derive(clap::Args, Debug)]
@@ -27,10 +24,7 @@ Ends with 0 when somebody holds a reservation, with 36 when nobody does.
 
 Examples:
   qctl disk pr holder /dev/sdb && echo held")]
-pub(crate) struct HolderArgs {
-    #[command(flatten)]
-    disk: DiskArg,
-}
+pub(super) struct HolderArgs {}
 
 /// `qctl disk pr status`.
 #[derive(clap::Args, Debug)]
@@ -39,20 +33,14 @@ READ FULL STATUS where the disk has it, READ KEYS and READ RESERVATION else.
 
 Examples:
   qctl disk pr status /dev/sdb")]
-pub(crate) struct StatusArgs {
-    #[command(flatten)]
-    disk: DiskArg,
-}
+pub(super) struct StatusArgs {}
 
 /// `qctl disk pr capabilities`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Examples:
   qctl disk pr capabilities /dev/sdb")]
-pub(crate) struct CapabilitiesArgs {
-    #[command(flatten)]
-    disk: DiskArg,
-}
+pub(super) struct CapabilitiesArgs {}
 
 /// What a verb that reads the state prints of it.
 #[derive(Clone, Copy)]
@@ -62,56 +50,47 @@ enum Part {
     Status,
 }
 
-impl KeysArgs {
-    /// Prints the keys.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        print(&self.disk, Part::Keys, context)?;
-        Ok(Exit::Done)
+impl Query for KeysArgs {
+    fn ask(&self, session: &mut Session) -> Result<Done, Failure> {
+        Ok((Box::new(read(session, Part::Keys)?), Exit::Done))
     }
 }
 
-impl HolderArgs {
-    /// Prints the reservation.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let reading = print(&self.disk, Part::Holder, context)?;
-        Ok(match reading.state.reservation {
+impl Query for HolderArgs {
+    fn ask(&self, session: &mut Session) -> Result<Done, Failure> {
+        let report = read(session, Part::Holder)?;
+        let exit = match report.reading.state.reservation {
             Some(_) => Exit::Done,
             None => Exit::No,
-        })
+        };
+        Ok((Box::new(report), exit))
     }
 }
 
-impl StatusArgs {
-    /// Prints the state.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        print(&self.disk, Part::Status, context)?;
-        Ok(Exit::Done)
+impl Query for StatusArgs {
+    fn ask(&self, session: &mut Session) -> Result<Done, Failure> {
+        Ok((Box::new(read(session, Part::Status)?), Exit::Done))
     }
 }
 
-impl CapabilitiesArgs {
-    /// Prints what the disk can do.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut session = Session::open_to_look(&self.disk, context)?;
+impl Query for CapabilitiesArgs {
+    fn ask(&self, session: &mut Session) -> Result<Done, Failure> {
         let (capabilities, met) = session.capabilities()?;
-        context.output.report(&Can {
+        let report = Can {
             about: session.about(),
             capabilities,
             met,
-        })?;
-        Ok(Exit::Done)
+        };
+        Ok((Box::new(report), Exit::Done))
     }
 }
 
-fn print(disk: &DiskArg, part: Part, context: &mut Context) -> Result<Reading, Failure> {
-    let mut session = Session::open_to_look(disk, context)?;
-    let reading = session.read()?;
-    context.output.report(&StateReport {
+fn read(session: &mut Session, part: Part) -> Result<StateReport, Failure> {
+    Ok(StateReport {
         about: session.about(),
         part,
-        reading: reading.clone(),
-    })?;
-    Ok(reading)
+        reading: session.read()?,
+    })
 }
 
 struct StateReport {

@@ -1,15 +1,14 @@
-//! `register` and `unregister`: on every path of this host, each read back.
+//! `register`: on every path of this host, each read back.
 
-use super::actor::{self, Actor};
-use crate::Context;
+use super::action::{Operation, Prepared};
+use super::actor;
 use crate::args::{self, KeyArg};
-use crate::disk::change::{self, Change, Step};
+use crate::disk::aptpl::{self, Aptpl, AptplArgs};
+use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::Condition;
-use crate::disk::own::Own;
-use crate::disk::session::{DiskArg, Reading, Session};
+use crate::disk::own::{self, CannotTell, Own};
+use crate::disk::session::{Reading, Session};
 use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
-use crate::words::quoted;
 use scsi::reservation::{Key, RegisterOptions, Support, Verb};
 use scsi::wire::transport_id::TransportId;
 
@@ -20,24 +19,29 @@ Every path of this host is registered, with one key. A path that is registered
 already is left alone when it has that key, and wants --replace when it has
 another.
 
+APTPL is a state of the whole disk, and stays as it is unless --aptpl or
+--no-aptpl is given. Both also work with a key that is registered already.
+
 Examples:
   qctl disk pr register /dev/sdb --key 0x1a2b --aptpl
-  qctl disk pr register /dev/sdb --key 0x1a2c --replace")]
-pub(crate) struct RegisterArgs {
-    #[command(flatten)]
-    disk: DiskArg,
+  qctl disk pr register /dev/sdb --key 0x1a2c --replace
+  qctl disk pr register /dev/sdb --key 0x1a2c --replace --old-key 0x1a2b
+      where the disk does not report whose key is whose")]
+pub(super) struct Args {
     /// The key to register
     #[arg(long, value_name = "KEY")]
     key: KeyArg,
     /// Replace the key that a path has now
     #[arg(long, conflicts_with = "ignore_existing")]
     replace: bool,
+    /// The key to replace; without it, the one that the disk reports for each path
+    #[arg(long, value_name = "KEY", requires = "replace")]
+    old_key: Option<KeyArg>,
     /// REGISTER AND IGNORE EXISTING KEY: whatever the path has now
     #[arg(long)]
     ignore_existing: bool,
-    /// APTPL: registrations and reservation survive a power loss of the target
-    #[arg(long)]
-    aptpl: bool,
+    #[command(flatten)]
+    aptpl: AptplArgs,
     /// ALL_TG_PT: through every target port at once
     #[arg(long)]
     all_target_ports: bool,
@@ -47,37 +51,25 @@ pub(crate) struct RegisterArgs {
     spec_initiator: Vec<TransportId>,
 }
 
-/// `qctl disk pr unregister`.
-#[derive(clap::Args, Debug)]
-#[command(after_help = "\
-Every path of this host that is registered is unregistered. A reservation that
-one of them holds is released with it.
-
-Examples:
-  qctl disk pr unregister /dev/sdb
-  qctl disk pr unregister /dev/sdb --key 0x1a2b
-      where the disk does not tell whose key is whose")]
-pub(crate) struct UnregisterArgs {
-    #[command(flatten)]
-    disk: DiskArg,
-    /// The key that this host has registered; without it, what the disk tells
-    #[arg(long, value_name = "KEY")]
-    key: Option<KeyArg>,
-}
-
-impl RegisterArgs {
-    /// Registers.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
+impl Operation for Args {
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
         let key = self.key.resolve(&reading.state, session.name())?;
+        let aptpl = self.aptpl.resolve(session)?;
         let mut steps = Vec::new();
         for path in session.working() {
-            let verb = self.verb_for(&session, &reading, path, key)?;
+            let verb = self.verb_for(session, reading, path, key, &aptpl)?;
             steps.extend(verb.map(|verb| Step { path, verb }));
         }
-        let mut remarks = self.remarks(&mut session)?;
+        self.refuse_unsupported(session, &aptpl)?;
+        let mut remarks = session.disk.remarks.clone();
+        if aptpl.can.aptpl_capable == Support::Yes
+            && aptpl.can.aptpl_active == Support::No
+            && !aptpl.bit
+        {
+            remarks.push(
+                "without --aptpl a power loss of the target removes the registrations".to_owned(),
+            );
+        }
         if steps.is_empty() {
             remarks.push(format!("{key} is registered already: nothing was sent"));
         }
@@ -94,11 +86,49 @@ impl RegisterArgs {
             spc2: false,
             remarks,
         };
-        let before = Condition::of_reading(reading);
-        change::make(&mut session, context, &interrupts, before, &change)?;
-        Ok(Exit::Done)
+        Ok(Prepared {
+            aptpl: Some(aptpl),
+            ..change.into()
+        })
     }
 
+    /// If the disk does not report nexuses, a conflict may mean that the path has the key already.
+    /// Replacing the key with itself succeeds only in that case, and also sets APTPL.
+    fn send(&self, sender: &mut Sender<'_>, prepared: &Prepared) -> Result<(), Failure> {
+        for step in &prepared.change.steps {
+            let Err(failure) = sender.send(step) else {
+                continue;
+            };
+            let Verb::Register {
+                existing: None,
+                new: Some(key),
+                options,
+            } = &step.verb
+            else {
+                return Err(failure);
+            };
+            let may_have_key = |reading: Reading| {
+                (reading.entries()).any(|(entry, own)| entry.key == *key && own == Own::Unknown)
+            };
+            if failure.exit != Exit::Conflict
+                || !options.also.is_empty()
+                || !sender.read().is_ok_and(may_have_key)
+            {
+                return Err(failure);
+            }
+            let verb = Verb::Register {
+                existing: Some(*key),
+                new: Some(*key),
+                options: options.clone(),
+            };
+            let path = step.path;
+            sender.send(&Step { path, verb })?;
+        }
+        Ok(())
+    }
+}
+
+impl Args {
     /// What this path is sent; nothing when it has the key already.
     fn verb_for(
         &self,
@@ -106,83 +136,93 @@ impl RegisterArgs {
         reading: &Reading,
         path: usize,
         key: Key,
+        aptpl: &Aptpl,
     ) -> Result<Option<Verb>, Failure> {
-        let options = RegisterOptions {
-            aptpl: self.aptpl,
-            all_target_ports: self.all_target_ports,
-            also: self.spec_initiator.clone(),
-        };
+        let mut options = options_for(reading, path, aptpl);
+        options.all_target_ports |= self.all_target_ports;
         let new = Some(key);
-        if self.ignore_existing {
+        // After a reboot the key that seems to be this path's may belong to the previous session.
+        let entries = reading.entries().filter(|(_, own)| *own == Own::Path(path));
+        let mut entries = entries.map(|(entry, _)| entry).peekable();
+        let may_be_stale = entries.peek().is_some()
+            && entries.all(|entry| {
+                entry.key == key && own::may_be_earlier_session(&session.disk.paths[path], entry)
+            });
+        if self.ignore_existing || may_be_stale && !self.replace {
             return Ok(Some(Verb::RegisterIgnoringExisting { new, options }));
         }
-        let existing = match actor::registered(session, reading, path) {
-            Ok(existing) => existing,
-            Err(cannot_tell) if self.replace => return Err(cannot_tell),
+        let reported = own::key_of_path(&reading.state, &reading.own, path);
+        let existing = match (&self.old_key, reported) {
+            (Some(old), _) => Some(old.resolve(&reading.state, session.name())?),
+            (None, Ok(existing)) => existing,
+            (None, Err(CannotTell)) if self.replace => {
+                let mut failure = actor::cannot_tell(session.name());
+                failure.next = "name the key to replace with --old-key".to_owned();
+                return Err(failure);
+            }
             // REGISTER with reservation key 0 lets the disk decide: it conflicts if there is one.
-            Err(_) => None,
+            (None, Err(CannotTell)) => None,
         };
         match existing {
-            Some(existing) if existing == key && !self.replace => Ok(None),
-            Some(existing) if !self.replace => Err(Failure::new(
-                Exit::Conflict,
-                format!(
-                    "{} has {existing} registered already",
-                    session.disk.paths[path].name
-                ),
-                "to give it another key, add --replace",
-            )),
-            Some(_) | None => Ok(Some(Verb::Register {
-                existing,
-                new,
-                options,
-            })),
+            Some(existing) if existing != key && !self.replace => {
+                return Err(Failure::new(
+                    Exit::Conflict,
+                    format!(
+                        "{} has {existing} registered already",
+                        session.disk.paths[path].name
+                    ),
+                    "to give it another key, add --replace",
+                ));
+            }
+            Some(_) if !self.replace && !aptpl.needs_register() => return Ok(None),
+            Some(_) => {}
+            None => options.also.clone_from(&self.spec_initiator),
         }
+        Ok(Some(Verb::Register {
+            existing,
+            new,
+            options,
+        }))
     }
 
-    /// What the operator should know about these options on this disk; an option that the disk does not
-    /// have is refused here, before anything is sent.
-    fn remarks(&self, session: &mut Session) -> Result<Vec<String>, Failure> {
-        let mut remarks = session.disk.remarks.clone();
-        let can = match session.capabilities() {
-            Ok((capabilities, _)) => capabilities,
-            // A disk may register and not report capabilities; the verb itself will tell.
-            Err(failure) if matches!(failure.exit, Exit::Unsupported | Exit::IllegalRequest) => {
-                return Ok(remarks);
-            }
-            Err(failure) => return Err(failure),
-        };
-        let unsupported = |option: &str, why: &str| {
-            let disk = session.name();
-            Failure::new(
-                Exit::Unsupported,
-                format!("{disk} does not support {option} ({why})"),
-                format!(
-                    "qctl disk pr capabilities {}   (what it can do)",
-                    quoted(disk)
-                ),
-            )
-        };
-        if self.aptpl && can.aptpl_capable == Support::No {
-            return Err(unsupported("--aptpl", "PTPL_C is 0"));
+    fn refuse_unsupported(&self, session: &Session, aptpl: &Aptpl) -> Result<(), Failure> {
+        if self.all_target_ports && aptpl.can.all_target_ports == Support::No {
+            return Err(aptpl::unsupported(
+                session,
+                "--all-target-ports",
+                "ATP_C is 0",
+            ));
         }
-        if self.all_target_ports && can.all_target_ports == Support::No {
-            return Err(unsupported("--all-target-ports", "ATP_C is 0"));
+        if !self.spec_initiator.is_empty() && aptpl.can.specify_initiator_ports == Support::No {
+            return Err(aptpl::unsupported(
+                session,
+                "--spec-initiator",
+                "SIP_C is 0",
+            ));
         }
-        if !self.spec_initiator.is_empty() && can.specify_initiator_ports == Support::No {
-            return Err(unsupported("--spec-initiator", "SIP_C is 0"));
-        }
-        if !self.aptpl && can.aptpl_capable == Support::Yes {
-            remarks.push(
-                "without --aptpl a power loss of the target removes the registrations".to_owned(),
-            );
-        }
-        Ok(remarks)
+        Ok(())
+    }
+}
+
+/// The options of a REGISTER that changes or removes the registration of this path. LIO accepts
+/// that for a registration made with ALL_TG_PT only if the bit is set again.
+pub(super) fn options_for(reading: &Reading, path: usize, aptpl: &Aptpl) -> RegisterOptions {
+    let mut entries = reading.entries();
+    RegisterOptions {
+        aptpl: aptpl.bit,
+        all_target_ports: !aptpl.can.host_registration
+            && entries.any(|(entry, own)| own == Own::Path(path) && entry.all_target_ports),
+        also: Vec::new(),
     }
 }
 
 /// Is this key registered for each of these paths?
-fn is_registered(after: &Condition, key: Key, paths: &[usize], disk: &str) -> Result<(), Failure> {
+pub(super) fn is_registered(
+    after: &Condition,
+    key: Key,
+    paths: &[usize],
+    disk: &str,
+) -> Result<(), Failure> {
     let reading = change::read_back_of(after, disk)?;
     let shared = |own: Own| matches!(own, Own::Path(_));
     let missing = paths.iter().any(|path| {
@@ -195,99 +235,6 @@ fn is_registered(after: &Condition, key: Key, paths: &[usize], disk: &str) -> Re
     if missing {
         let what = format!("{key} is not registered for every path now");
         return Err(change::reads_otherwise(&what, disk));
-    }
-    Ok(())
-}
-
-impl UnregisterArgs {
-    /// Unregisters.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
-        let steps = self.steps(&session, &reading)?;
-        let gone: Vec<usize> = steps.iter().map(|step| step.path).collect();
-        let disk = session.name().to_owned();
-        let change = Change {
-            name: "PR REGISTER (unregister)",
-            steps,
-            expectation: Box::new(move |after| is_unregistered(after, &gone, &disk)),
-            spc2: false,
-            remarks: session.disk.remarks.clone(),
-        };
-        let before = Condition::of_reading(reading);
-        change::make(&mut session, context, &interrupts, before, &change)?;
-        Ok(Exit::Done)
-    }
-
-    fn steps(&self, session: &Session, reading: &Reading) -> Result<Vec<Step>, Failure> {
-        let unregister = |path, key| Step {
-            path,
-            verb: Verb::Register {
-                existing: Some(key),
-                new: None,
-                options: RegisterOptions::default(),
-            },
-        };
-        // Fails when nothing is registered, or when it cannot be told.
-        let actor = actor::find(session, reading, self.key.as_ref());
-        let actor = actor.map_err(|mut failure| {
-            if failure.exit == Exit::Conflict {
-                failure.next = "nothing is left to take away".to_owned();
-            }
-            failure
-        })?;
-        if self.key.is_some() {
-            let paths = paths_with(session, reading, &actor);
-            return Ok(paths
-                .into_iter()
-                .map(|path| unregister(path, actor.key))
-                .collect());
-        }
-        let mut steps = Vec::new();
-        for path in 0..session.disk.paths.len() {
-            let key = actor::registered(session, reading, path)?;
-            steps.extend(key.map(|key| unregister(path, key)));
-        }
-        Ok(steps)
-    }
-}
-
-/// The paths that a key which was named is removed from: those that are known to have it. Where the nexuses are not
-/// known, every path if it is registered as often as there are paths: a path that stayed behind would go on writing.
-fn paths_with(session: &Session, reading: &Reading, actor: &Actor) -> Vec<usize> {
-    let with_key = || {
-        reading
-            .entries()
-            .filter(|(entry, _)| entry.key == actor.key)
-    };
-    let known: Vec<usize> = with_key()
-        .filter_map(|(_, own)| match own {
-            Own::Path(path) => Some(path),
-            Own::Other | Own::Unknown => None,
-        })
-        .collect();
-    let paths = session.disk.paths.len();
-    if !known.is_empty() {
-        known
-    } else if with_key().count() >= paths {
-        (0..paths).collect()
-    } else {
-        vec![actor.path]
-    }
-}
-
-fn is_unregistered(after: &Condition, paths: &[usize], disk: &str) -> Result<(), Failure> {
-    let reading = change::read_back_of(after, disk)?;
-    let left = reading
-        .own
-        .iter()
-        .any(|own| matches!(own, Own::Path(path) if paths.contains(path)));
-    if left {
-        return Err(change::reads_otherwise(
-            "this host is still registered",
-            disk,
-        ));
     }
     Ok(())
 }

@@ -1,45 +1,76 @@
 //! `repair`: registers the paths of this host that `audit` finds wrong, under the key that this host has.
-//! It never touches a nexus that is not a path of this host.
+//! Without `--own-key` it never touches a nexus that is not a working path of this host.
 
+use super::action::{Operation, Prepared};
+use super::actor;
 use super::audit::{self, Finding};
-use crate::Context;
+use super::own_key::{self, OwnPreempt};
+use super::register;
+use crate::args::KeyArg;
+use crate::disk::aptpl::{Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::own::Own;
-use crate::disk::plan::{Consent, Plan};
-use crate::disk::session::{DiskArg, Session};
+use crate::disk::plan::Consent;
+use crate::disk::session::{Reading, Session};
 use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
 use crate::words::quoted;
-use scsi::reservation::{Key, RegisterOptions, Verb};
+use scsi::reservation::{Key, Verb};
 
 /// `qctl disk pr repair`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 A path that is not registered gets the key of this host's other paths; a path
 that has another key gets it in its place. What belongs to other nexuses is only
-told.
+reported, unless --own-key is given.
+
+--own-key also removes this host's key from every nexus that is not a working
+path of this host, and takes over a reservation that one of them holds. Use it
+after a path has died, or after a reboot. The plan lists those nexuses.
 
 Examples:
   qctl disk pr repair /dev/mapper/quorum    prints what it would do, and a token
-  qctl disk pr repair /dev/mapper/quorum --yes --if TOKEN")]
-pub(crate) struct Args {
-    #[command(flatten)]
-    disk: DiskArg,
-    /// APTPL: registrations and reservation survive a power loss of the target
+  qctl disk pr repair /dev/mapper/quorum --yes --if TOKEN
+  qctl disk pr repair /dev/mapper/quorum --own-key")]
+pub(super) struct Args {
+    /// Remove this host's key from dead paths and old sessions too, by preempting it
     #[arg(long)]
-    aptpl: bool,
+    own_key: bool,
+    /// This host's key, for --own-key on a disk that does not report whose key is whose
+    #[arg(long, value_name = "KEY", requires = "own_key")]
+    key: Option<KeyArg>,
+    #[command(flatten)]
+    aptpl: AptplArgs,
     #[command(flatten)]
     consent: Consent,
 }
 
-impl Args {
-    /// Repairs.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
-        let mut session = Session::open_to_change(&self.disk, context)?;
-        let reading = session.read()?;
-        let findings = audit::findings(&session, &reading);
+impl Operation for Args {
+    fn consent(&self) -> Option<&Consent> {
+        Some(&self.consent)
+    }
+
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
+        let aptpl = self.aptpl.resolve(session)?;
+        if self.own_key {
+            let actor = actor::find(session, reading, self.key.as_ref())?;
+            let may_be_stale = |own| {
+                !matches!(own, Own::Path(path) if session.working().contains(&path))
+                    || own_key::has_twin(session, reading, actor.key, own)
+            };
+            if (reading.entries()).any(|(entry, own)| entry.key == actor.key && may_be_stale(own)) {
+                let preempt = OwnPreempt {
+                    session,
+                    reading,
+                    actor,
+                    kind: None,
+                    abort: false,
+                    aptpl,
+                };
+                return Ok(preempt.prepare("PR PREEMPT (repair)"));
+            }
+        }
+        let findings = audit::findings(session, reading);
         if findings.contains(&Finding::CannotTell) {
             return Err(Failure::new(
                 Exit::Unsupported,
@@ -47,7 +78,7 @@ impl Args {
                 "register each path by hand: qctl disk pr register PATH --key 0x...",
             ));
         }
-        let Some(key) = audit::own_key(&reading) else {
+        let Some(key) = audit::own_key(reading) else {
             return Err(Failure::new(
                 Exit::Conflict,
                 format!("this host is not registered on {}", session.name()),
@@ -60,10 +91,14 @@ impl Args {
         let mut remarks = session.disk.remarks.clone();
         let mut steps = Vec::new();
         for finding in &findings {
-            match self.step(finding, key) {
+            match step(reading, finding, key, &aptpl) {
                 Some(step) => steps.push(step),
                 None => remarks.push(finding.words(&reading.paths)),
             }
+        }
+        if steps.is_empty() && aptpl.needs_register() {
+            let path = actor::find(session, reading, None)?.path;
+            steps.push(register_step(reading, path, Some(key), key, &aptpl));
         }
         if steps.is_empty() {
             remarks.push("every path of this host is in order: nothing to send".to_owned());
@@ -77,34 +112,36 @@ impl Args {
             spc2: false,
             remarks,
         };
-        let before = Condition::of_reading(reading);
-        let plan = Plan::new(&session, &before, &change, Vec::new(), Vec::new());
-        if self.consent.given(&session, context, plan)? {
-            change::make(&mut session, context, &interrupts, before, &change)?;
-        }
-        Ok(Exit::Done)
-    }
-
-    /// What this finding takes; nothing where it is not this host's to mend.
-    fn step(&self, finding: &Finding, key: Key) -> Option<Step> {
-        let (path, existing) = match finding {
-            Finding::PathUnregistered { path } => (*path, None),
-            Finding::PathDiffers { path, has, .. } => (*path, Some(*has)),
-            Finding::KeyElsewhere { .. } | Finding::CannotTell => return None,
-        };
-        let options = RegisterOptions {
-            aptpl: self.aptpl,
-            ..RegisterOptions::default()
-        };
-        Some(Step {
-            path,
-            verb: Verb::Register {
-                existing,
-                new: Some(key),
-                options,
-            },
+        Ok(Prepared {
+            aptpl: Some(aptpl),
+            ..change.into()
         })
     }
+}
+
+/// The command that repairs this finding, if it is about a path of this host.
+fn step(reading: &Reading, finding: &Finding, key: Key, aptpl: &Aptpl) -> Option<Step> {
+    let (path, existing) = match finding {
+        Finding::PathUnregistered { path } => (*path, None),
+        Finding::PathDiffers { path, has, .. } => (*path, Some(*has)),
+        Finding::KeyElsewhere { .. } | Finding::CannotTell => return None,
+    };
+    Some(register_step(reading, path, existing, key, aptpl))
+}
+
+fn register_step(
+    reading: &Reading,
+    path: usize,
+    existing: Option<Key>,
+    key: Key,
+    aptpl: &Aptpl,
+) -> Step {
+    let verb = Verb::Register {
+        existing,
+        new: Some(key),
+        options: register::options_for(reading, path, aptpl),
+    };
+    Step { path, verb }
 }
 
 fn is_repaired(after: &Condition, paths: &[usize], key: Key, disk: &str) -> Result<(), Failure> {
@@ -125,7 +162,7 @@ fn is_repaired(after: &Condition, paths: &[usize], key: Key, disk: &str) -> Resu
 mod tests {
     use super::*;
     use crate::disk::session::sessions;
-    use scsi::reservation::Answer;
+    use scsi::reservation::{Answer, RegisterOptions};
 
     fn register(session: &mut Session, path: usize, key: u64) {
         let verb = Verb::Register {
@@ -139,27 +176,16 @@ mod tests {
 
     /// What `audit` finds, and what is left of it after `repair` has sent its steps.
     fn found_and_left(session: &mut Session) -> (Vec<Finding>, Vec<Finding>) {
-        let args = Args {
-            disk: DiskArg {
-                disk: String::new(),
-                timeout: session.bound(),
-                via: None,
-            },
-            aptpl: false,
-            consent: Consent {
-                yes: true,
-                token: None,
-                wwid: None,
-                dry_run: false,
-                vouches: None,
-            },
-        };
+        let aptpl = Aptpl::keep(session).ok().unwrap();
         let reading = session
             .read()
             .unwrap_or_else(|why| panic!("{}", why.message));
         let found = audit::findings(session, &reading);
         let key = audit::own_key(&reading).unwrap();
-        for step in found.iter().filter_map(|finding| args.step(finding, key)) {
+        for step in found
+            .iter()
+            .filter_map(|finding| step(&reading, finding, key, &aptpl))
+        {
             let answer = session.perform(step.path, &step.verb).answer;
             assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
         }

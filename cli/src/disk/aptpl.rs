@@ -1,0 +1,118 @@
+//! The APTPL bit of a REGISTER command.
+//!
+//! APTPL is a state of the whole logical unit: the last REGISTER from any nexus sets or clears it
+//! for all hosts, even a REGISTER that unregisters (SPC-4 5.13.5). A command that is not meant to
+//! change the state must therefore repeat it.
+
+use super::session::Session;
+use crate::exit::{Exit, Failure};
+use crate::words::quoted;
+use scsi::disk::Way;
+use scsi::reservation::{Capabilities, Support};
+
+/// The options of a verb that sends REGISTER.
+#[derive(clap::Args, Clone, Copy, Debug, Default)]
+pub(crate) struct AptplArgs {
+    /// Switch APTPL on: all hosts' registrations and the reservation survive a power loss of the
+    /// target. By default the disk's present state is kept
+    #[arg(long)]
+    aptpl: bool,
+    /// Switch APTPL off, for all hosts
+    #[arg(long, conflicts_with = "aptpl")]
+    no_aptpl: bool,
+}
+
+/// What the REGISTER commands of one change do about APTPL.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Aptpl {
+    /// The bit to send.
+    pub(crate) bit: bool,
+    /// What the disk reported before the change.
+    pub(crate) can: Capabilities,
+    requested: Option<bool>,
+}
+
+impl AptplArgs {
+    /// Reads the disk's state and chooses the bit. Refuses a request that cannot be met.
+    pub(crate) fn resolve(self, session: &mut Session) -> Result<Aptpl, Failure> {
+        let can = match session.capabilities() {
+            Ok((can, _)) => can,
+            // A disk may accept registrations without reporting its capabilities.
+            Err(failure) if matches!(failure.exit, Exit::Unsupported | Exit::IllegalRequest) => {
+                Capabilities::default()
+            }
+            Err(failure) => return Err(failure),
+        };
+        if self.aptpl && can.aptpl_capable == Support::No {
+            return Err(unsupported(session, "--aptpl", "PTPL_C is 0"));
+        }
+        let is_active = can.aptpl_active == Support::Yes;
+        let way = session.disk.paths[0].way;
+        if self.no_aptpl && (way == Way::IocPr || way == Way::Nvme && is_active) {
+            let why = format!("qctl cannot switch it off through {}", way.name());
+            return Err(unsupported(session, "--no-aptpl", &why));
+        }
+        let requested = (self.aptpl || self.no_aptpl).then_some(self.aptpl);
+        Ok(Aptpl {
+            bit: requested.unwrap_or(is_active),
+            can,
+            requested,
+        })
+    }
+}
+
+impl Aptpl {
+    /// Repeats the disk's present state.
+    pub(crate) fn keep(session: &mut Session) -> Result<Self, Failure> {
+        AptplArgs::default().resolve(session)
+    }
+
+    /// Whether the user asked for a state that the disk is not known to have. That takes a REGISTER
+    /// even if every path has the right key.
+    pub(crate) fn needs_register(&self) -> bool {
+        match self.requested {
+            Some(true) => self.can.aptpl_active != Support::Yes,
+            Some(false) => self.can.aptpl_active != Support::No,
+            None => false,
+        }
+    }
+
+    /// What the operator should know about the effect on other hosts.
+    pub(crate) fn remark(&self, session: &Session) -> Option<String> {
+        let text = match (self.requested, self.can.aptpl_active) {
+            (Some(false), Support::Yes) => {
+                "APTPL is switched off for all hosts: a power loss of the target now removes every \
+                 registration and the reservation"
+            }
+            // The kernel's calls set the bit whatever is passed to them.
+            (None, Support::Unknown) if session.disk.paths[0].way != Way::IocPr => {
+                "the disk does not report whether APTPL is active; if any host relies on it, pass \
+                 --aptpl"
+            }
+            _ => return None,
+        };
+        Some(text.to_owned())
+    }
+
+    /// Reads back that APTPL is off, if the user asked for that. Some targets force it on.
+    pub(crate) fn verify_off(&self, session: &mut Session) -> Result<(), Failure> {
+        if self.requested == Some(false) && Self::keep(session)?.bit {
+            let what = "APTPL is still active";
+            return Err(super::change::reads_otherwise(what, session.name()));
+        }
+        Ok(())
+    }
+}
+
+/// The failure for an option that this disk does not have.
+pub(crate) fn unsupported(session: &Session, option: &str, why: &str) -> Failure {
+    let disk = session.name();
+    Failure::new(
+        Exit::Unsupported,
+        format!("{disk} does not support {option} ({why})"),
+        format!(
+            "qctl disk pr capabilities {}   (what it can do)",
+            quoted(disk)
+        ),
+    )
+}

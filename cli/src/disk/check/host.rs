@@ -1,0 +1,397 @@
+//! One side of a destructive check. The same requests go to a session of this process and, through
+//! [`super::remote`], to another machine.
+//!
+//! No request carries data to write: each side writes back the block that it has read itself.
+
+use super::moved::Moved;
+use super::{blocks, keys};
+use crate::clock;
+use crate::disk::session::{Met, Session};
+use crate::disk::temporary_key;
+use crate::exit::Failure;
+use scsi::disk::Way;
+use scsi::reservation::{Answer, Attention, Key, ReservationType, ResetScope, Verb};
+use serde::{Deserialize, Serialize};
+
+/// A host, as far as a check needs it.
+pub(super) trait Host {
+    /// Carries out one request.
+    fn ask(&mut self, request: &Request) -> Response;
+}
+
+/// What a host is asked to do. Keys are numbers, and types are their SCSI codes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Request {
+    /// Send one command through the first path.
+    Send(Command),
+    /// Register the key on every path.
+    RegisterPaths { key: u64, aptpl: bool },
+    /// Register every path, preempt the holder, and write the block.
+    TakeOver {
+        key: u64,
+        aptpl: bool,
+        preempt: Command,
+    },
+    /// Remove the keys of checks from every path.
+    Unregister { aptpl: bool },
+    /// Succeed if the disk lists this key.
+    FindKey(u64),
+    /// Read the block through the first path.
+    Read,
+    /// Write the block back through this path, flush it, and read it again.
+    Write { path: usize },
+}
+
+/// The commands that a check sends.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Command {
+    TestUnitReady,
+    Register {
+        existing: u64,
+        new: u64,
+        aptpl: bool,
+    },
+    Reserve {
+        key: u64,
+        kind: u8,
+    },
+    Release {
+        key: u64,
+        kind: u8,
+    },
+    Preempt {
+        key: u64,
+        victim: u64,
+        kind: u8,
+        abort: bool,
+    },
+    Spc2Reserve,
+    Spc2Release,
+    LunReset,
+}
+
+/// How a request ended.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Status {
+    Done,
+    /// RESERVATION CONFLICT.
+    Conflict(String),
+    Unsupported(String),
+    Failed(String),
+}
+
+/// The answer to a request.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Response {
+    pub(super) status: Status,
+    /// How long it took on that host, without the time to reach the host.
+    pub(super) took_us: u64,
+    /// The attentions that were drained: path, ASC and ASCQ.
+    attentions: Vec<(String, u8, u8)>,
+}
+
+/// A host and its way to the disk, for the report.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Description {
+    pub(super) host: String,
+    pub(super) kernel: String,
+    pub(super) qctl: String,
+    pub(super) disk: String,
+    pub(super) paths: Vec<PathDescription>,
+    /// Why the paths above are not all that the host has.
+    pub(super) incomplete: Option<String>,
+}
+
+/// One path of a host.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct PathDescription {
+    pub(super) name: String,
+    pub(super) way: String,
+    pub(super) nexus: Option<String>,
+}
+
+impl Description {
+    /// Describes this machine.
+    pub(super) fn of(session: &Session) -> Self {
+        let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let host = nix::unistd::gethostname().unwrap_or_default();
+        let paths = &session.disk.paths;
+        let incomplete = if session.lacks_paths() {
+            Some("a path is down")
+        } else if paths.iter().any(|path| path.way == Way::IocPr) {
+            Some("the kernel's reservation calls do not let qctl choose a path")
+        } else {
+            None
+        };
+        let paths = session.working().map(|path| PathDescription {
+            name: paths[path].name.clone(),
+            way: paths[path].way.name().to_owned(),
+            nexus: paths[path].nexus.as_ref().map(ToString::to_string),
+        });
+        Self {
+            host: host.to_string_lossy().into_owned(),
+            kernel: kernel.trim().to_owned(),
+            qctl: env!("CARGO_PKG_VERSION").to_owned(),
+            disk: session.name().to_owned(),
+            paths: paths.collect(),
+            incomplete: incomplete.map(str::to_owned),
+        }
+    }
+}
+
+impl Command {
+    /// REGISTER. `None` stands for key 0.
+    pub(super) const fn register(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Self {
+        Self::Register {
+            existing: Key::to_wire(existing),
+            new: Key::to_wire(new),
+            aptpl,
+        }
+    }
+
+    pub(super) const fn reserve(key: Key, kind: ReservationType) -> Self {
+        Self::Reserve {
+            key: key.get(),
+            kind: kind.scsi_code(),
+        }
+    }
+
+    pub(super) const fn release(key: Key, kind: ReservationType) -> Self {
+        Self::Release {
+            key: key.get(),
+            kind: kind.scsi_code(),
+        }
+    }
+
+    pub(super) const fn preempt(key: Key, victim: Key, kind: ReservationType, abort: bool) -> Self {
+        Self::Preempt {
+            key: key.get(),
+            victim: victim.get(),
+            kind: kind.scsi_code(),
+            abort,
+        }
+    }
+
+    /// The verb, or `None` if a key or a type is invalid.
+    fn verb(self) -> Option<Verb> {
+        let kind = ReservationType::from_scsi_code;
+        Some(match self {
+            Self::TestUnitReady => Verb::TestUnitReady,
+            Self::Register {
+                existing,
+                new,
+                aptpl,
+            } => temporary_key::register(Key::new(existing), Key::new(new), aptpl),
+            Self::Reserve { key, kind: code } => Verb::Reserve {
+                key: Key::new(key)?,
+                kind: kind(code)?,
+            },
+            Self::Release { key, kind: code } => Verb::Release {
+                key: Key::new(key)?,
+                kind: kind(code)?,
+            },
+            Self::Preempt {
+                key,
+                victim,
+                kind: code,
+                abort,
+            } => Verb::Preempt {
+                key: Key::new(key)?,
+                victim: Some(Key::new(victim)?),
+                kind: kind(code)?,
+                abort,
+            },
+            Self::Spc2Reserve => Verb::Spc2Reserve,
+            Self::Spc2Release => Verb::Spc2Release,
+            Self::LunReset => Verb::Reset {
+                scope: ResetScope::Lun,
+                escalate: false,
+            },
+        })
+    }
+}
+
+impl Status {
+    /// What happened, as the reason of a point.
+    pub(super) fn words(&self) -> String {
+        match self {
+            Self::Done => "it was done".to_owned(),
+            Self::Conflict(why) | Self::Unsupported(why) | Self::Failed(why) => why.clone(),
+        }
+    }
+}
+
+impl From<Moved> for Status {
+    fn from(moved: Moved) -> Self {
+        match moved {
+            Moved::Done => Self::Done,
+            Moved::Refused => Self::Conflict(moved.words()),
+            Moved::Failed(why) => Self::Failed(why),
+        }
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure.message)
+    }
+}
+
+impl Response {
+    /// The response to a request that did not reach the host.
+    pub(super) const fn failed(why: String) -> Self {
+        Self {
+            status: Status::Failed(why),
+            took_us: 0,
+            attentions: Vec::new(),
+        }
+    }
+
+    /// Adds the attentions to `met`, and returns the status.
+    pub(super) fn noted_in(self, met: &mut Vec<Met>) -> Status {
+        met.extend(self.attentions.into_iter().map(|(path, asc, ascq)| Met {
+            path,
+            attention: Attention { asc, ascq },
+        }));
+        self.status
+    }
+}
+
+/// A session of this process, and the block that it writes back.
+pub(super) struct Local<'a> {
+    pub(super) session: &'a mut Session,
+    pub(super) lba: u64,
+    /// The content of the block before the check.
+    pub(super) original: Vec<u8>,
+    met: Vec<Met>,
+}
+
+impl<'a> Local<'a> {
+    /// Reads the block.
+    pub(super) fn new(session: &'a mut Session, lba: u64) -> Result<Self, Failure> {
+        let mut met = Vec::new();
+        let original = blocks::read(session, 0, lba, 1, &mut met)
+            .map_err(|moved| moved.failure(session.name()))?;
+        Ok(Self {
+            session,
+            lba,
+            original,
+            met,
+        })
+    }
+
+    fn serve(&mut self, request: &Request) -> Result<(), Status> {
+        match *request {
+            Request::Send(command) => self.send(0, command),
+            Request::RegisterPaths { key, aptpl } => self.register_paths(key, aptpl),
+            Request::TakeOver {
+                key,
+                aptpl,
+                preempt,
+            } => {
+                self.register_paths(key, aptpl)?;
+                self.send(0, preempt)?;
+                self.write(0)
+            }
+            Request::Unregister { aptpl } => Ok(keys::unregister_own(self.session, aptpl)?),
+            Request::FindKey(key) => {
+                let mut reading = self.session.read()?;
+                self.met.append(&mut reading.met);
+                let found = Key::new(key).is_some_and(|key| reading.state.has_key(key));
+                let missing = || Status::Failed(format!("{key:#x} is not among the keys there"));
+                found.then_some(()).ok_or_else(missing)
+            }
+            Request::Read => self.read(0).map(drop),
+            Request::Write { path } => self.write(path),
+        }
+    }
+
+    /// Sends one command, after draining the attentions that earlier commands raised.
+    fn send(&mut self, path: usize, command: Command) -> Result<(), Status> {
+        let invalid = || Status::Failed(format!("{command:?} is not a valid command"));
+        let verb = command.verb().ok_or_else(invalid)?;
+        if !verb.is_read() {
+            let drained = self.session.perform(path, &Verb::TestUnitReady);
+            self.session.note(path, &drained, &mut self.met);
+        }
+        let exchange = self.session.perform(path, &verb);
+        self.session.note(path, &exchange, &mut self.met);
+        let Some(failure) = Failure::of_answer(&verb, &exchange.answer, self.session.name()) else {
+            return Ok(());
+        };
+        Err(if matches!(exchange.answer, Answer::Conflict { .. }) {
+            Status::Conflict(failure.message)
+        } else if exchange.answer == Answer::Unsupported {
+            Status::Unsupported(failure.message)
+        } else {
+            Status::Failed(failure.message)
+        })
+    }
+
+    fn register_paths(&mut self, new: u64, aptpl: bool) -> Result<(), Status> {
+        let register = |existing| Command::Register {
+            existing,
+            new,
+            aptpl,
+        };
+        for path in self.session.working() {
+            match self.send(path, register(0)) {
+                // NVMe and some arrays have one registration for all paths of a host.
+                Err(Status::Conflict(_)) if path > 0 => self.send(path, register(new))?,
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, path: usize) -> Result<Vec<u8>, Status> {
+        Ok(blocks::read(
+            self.session,
+            path,
+            self.lba,
+            1,
+            &mut self.met,
+        )?)
+    }
+
+    fn write(&mut self, path: usize) -> Result<(), Status> {
+        if !self.session.working().contains(&path) {
+            return Err(Status::Failed(format!("there is no path {path}")));
+        }
+        let wrote = blocks::write(self.session, path, self.lba, &self.original, &mut self.met);
+        if wrote != Moved::Done {
+            return Err(wrote.into());
+        }
+        // The write was accepted, so a conflict from here on must not count as a refusal.
+        let after_write =
+            |what: String| Status::Failed(format!("it was written, but then: {what}"));
+        let flushed = blocks::flush(self.session, path);
+        if flushed != Moved::Done {
+            return Err(after_write(flushed.words()));
+        }
+        match self.read(path) {
+            Ok(bytes) if bytes == self.original => Ok(()),
+            Ok(_) => Err(Status::Failed("other bytes were read back".to_owned())),
+            Err(status) => Err(after_write(status.words())),
+        }
+    }
+}
+
+impl Host for Local<'_> {
+    fn ask(&mut self, request: &Request) -> Response {
+        let began = clock::since_boot();
+        let status = self.serve(request).err().unwrap_or(Status::Done);
+        let took = clock::since_boot().saturating_sub(began);
+        let met = self.met.drain(..);
+        Response {
+            status,
+            took_us: u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+            attentions: met
+                .map(|met| (met.path, met.attention.asc, met.attention.ascq))
+                .collect(),
+        }
+    }
+}

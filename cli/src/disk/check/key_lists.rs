@@ -1,0 +1,75 @@
+//! Compares READ KEYS with READ FULL STATUS. `qctl` relies on the latter, and some targets encode
+//! its keys wrongly.
+
+use super::point::{Answer, Point};
+use crate::args;
+use crate::disk::session::Session;
+use scsi::device::Data;
+use scsi::reservation::Key;
+use scsi::wire::cdb::{Command, PrInAction};
+use scsi::wire::persistent_in::RegisteredKeys;
+use scsi::wire::status::Status;
+
+const NAME: &str = "keys-agree";
+const CLAIM: &str = "READ KEYS and READ FULL STATUS list the same keys";
+
+/// Room for 4095 keys, which is more than READ FULL STATUS can list.
+const ALLOCATION_BYTES: u16 = 32 * 1024;
+
+/// Other hosts may register between the reads, so a difference counts only if it shows this often.
+const ROUNDS: usize = 3;
+
+/// Returns the point, or `None` if the disk has no registration or only one of the two commands.
+pub(super) fn compare(session: &mut Session) -> Option<Point> {
+    session.disk.paths[0].device.as_ref()?;
+    let mut point = None;
+    for _ in 0..ROUNDS {
+        let mut reading = session.read().ok()?;
+        session.carry_over(std::mem::take(&mut reading.met));
+        let entries = reading.state.registrations;
+        if entries.iter().any(|entry| entry.nexus.is_none()) {
+            return None;
+        }
+        let full = distinct(entries.iter().map(|entry| entry.key).collect());
+        let Some(listed) = read_keys(session) else {
+            let why = "READ KEYS was not answered";
+            point = Some(Point::new(NAME, CLAIM, Answer::NotProven).because(why));
+            continue;
+        };
+        // Targets differ in how often they list a registration made through all target ports.
+        let keys = distinct(listed.keys);
+        if keys == full {
+            return (!keys.is_empty()).then(|| Point::new(NAME, CLAIM, Answer::Passed));
+        }
+        let why = format!(
+            "READ KEYS: [{}]; READ FULL STATUS: [{}]",
+            args::list(&keys),
+            args::list(&full)
+        );
+        point = Some(Point::new(NAME, CLAIM, Answer::Failed).because(why));
+    }
+    point
+}
+
+fn distinct(mut keys: Vec<Key>) -> Vec<Key> {
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+fn read_keys(session: &mut Session) -> Option<RegisteredKeys> {
+    let bound = session.bound();
+    let device = session.disk.paths[0].device.as_mut()?;
+    let command = Command::PersistentReserveIn {
+        action: PrInAction::ReadKeys,
+        allocation_length: ALLOCATION_BYTES,
+    };
+    let mut buffer = vec![0; usize::from(ALLOCATION_BYTES)];
+    let done = device
+        .execute(&command.cdb(), Data::In(&mut buffer), bound)
+        .ok()?;
+    let arrived = buffer
+        .get(..done.transferred)
+        .filter(|_| done.status == Status::GOOD)?;
+    RegisteredKeys::parse(arrived, ALLOCATION_BYTES).ok()
+}

@@ -1,0 +1,271 @@
+//! The part of a check that needs two machines: they see one disk, each shuts the other out on
+//! every path, and each can take the disk from the other.
+//!
+//! ```text
+//!   here registers and reserves      there must see the key, before it writes anything
+//!   there takes over                 after each step the holder writes through every path,
+//!   here takes it back               and the other host is refused on every path
+//! ```
+
+use super::host::{Command, Description, Host, Request, Status};
+use super::point::{Answer, Point};
+use crate::disk::session::Met;
+use crate::interrupt::Interrupts;
+use scsi::reservation::{Key, ReservationType};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// The type under which all paths of the holder can write.
+pub(super) const KIND: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
+
+const SAME_DISK: (&str, &str) = (
+    "same-disk",
+    "a key that this host registers is seen by the other",
+);
+const PATHS_WRITE: (&str, &str) = ("paths-write", "the holder writes through every path");
+const PATHS_REFUSED: (&str, &str) = ("paths-refused", "the other host is refused on every path");
+const TAKEOVER: (&str, &str) = ("takeover", "each host takes the disk from the other");
+
+/// The index of each host in [`Pair::hosts`].
+const HERE: usize = 0;
+const THERE: usize = 1;
+
+/// The two hosts during the trial.
+pub(super) struct Pair<'a> {
+    pub(super) hosts: [&'a mut dyn Host; 2],
+    /// One key for each of the three steps.
+    pub(super) keys: [Key; 3],
+    pub(super) aptpl: bool,
+    pub(super) abort: bool,
+    pub(super) interrupts: &'a Interrupts,
+    pub(super) met: &'a mut Vec<Met>,
+}
+
+/// Everything that was tried, in enough detail for the array's vendor.
+#[derive(Debug)]
+pub(super) struct Validation {
+    hosts: [Description; 2],
+    abort: bool,
+    /// Whether both hosts see the same keys; `None` if that was not tried.
+    same_disk: Option<Result<(), String>>,
+    writes: Vec<Attempt>,
+    takeovers: Vec<Takeover>,
+    /// Why the trial ended early.
+    halted: Option<String>,
+}
+
+/// One write through one path.
+#[derive(Debug, Serialize)]
+struct Attempt {
+    /// The host that held the reservation.
+    holder: String,
+    host: String,
+    path: String,
+    expected: &'static str,
+    result: String,
+    passed: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Takeover {
+    host: String,
+    /// From the first REGISTER until a written block has been flushed and read back.
+    took_us: u64,
+    error: Option<String>,
+}
+
+impl Pair<'_> {
+    /// Runs the trial. It leaves its keys to the caller.
+    pub(super) fn run(mut self, hosts: [Description; 2]) -> Validation {
+        let mut validation = Validation {
+            hosts,
+            abort: self.abort,
+            same_disk: None,
+            writes: Vec::new(),
+            takeovers: Vec::new(),
+            halted: None,
+        };
+        validation.halted = self.steps(&mut validation).err();
+        validation
+    }
+
+    fn steps(&mut self, validation: &mut Validation) -> Result<(), String> {
+        let [first, second, third] = self.keys;
+        let register = Request::RegisterPaths {
+            key: first.get(),
+            aptpl: self.aptpl,
+        };
+        self.expect(HERE, &register)?;
+        let seen = self.expect(THERE, &Request::FindKey(first.get()));
+        validation.same_disk = Some(seen.clone());
+        seen?;
+        self.expect(HERE, &Request::Send(Command::reserve(first, KIND)))?;
+        self.try_writes(HERE, validation);
+        for (host, key, victim) in [(THERE, second, first), (HERE, third, second)] {
+            if self.interrupts.came() {
+                return Err("interrupted".to_owned());
+            }
+            let response = self.hosts[host].ask(&Request::TakeOver {
+                key: key.get(),
+                aptpl: self.aptpl,
+                preempt: Command::preempt(key, victim, KIND, self.abort),
+            });
+            let took_us = response.took_us;
+            let status = response.noted_in(self.met);
+            let error = (status != Status::Done).then(|| status.words());
+            validation.takeovers.push(Takeover {
+                host: validation.hosts[host].host.clone(),
+                took_us,
+                error: error.clone(),
+            });
+            error.map_or(Ok(()), Err)?;
+            self.try_writes(host, validation);
+        }
+        Ok(())
+    }
+
+    fn expect(&mut self, host: usize, request: &Request) -> Result<(), String> {
+        match self.hosts[host].ask(request).noted_in(self.met) {
+            Status::Done => Ok(()),
+            other @ (Status::Conflict(_) | Status::Unsupported(_) | Status::Failed(_)) => {
+                Err(other.words())
+            }
+        }
+    }
+
+    /// Writes through every path of both hosts.
+    fn try_writes(&mut self, holder: usize, validation: &mut Validation) {
+        for host in [holder, 1 - holder] {
+            let description = &validation.hosts[host];
+            for (index, path) in description.paths.iter().enumerate() {
+                let response = self.hosts[host].ask(&Request::Write { path: index });
+                let result = match response.noted_in(self.met) {
+                    Status::Done => "written".to_owned(),
+                    Status::Conflict(_) => "refused".to_owned(),
+                    Status::Unsupported(why) | Status::Failed(why) => why,
+                };
+                let expected = if host == holder { "written" } else { "refused" };
+                validation.writes.push(Attempt {
+                    holder: validation.hosts[holder].host.clone(),
+                    host: description.host.clone(),
+                    path: path.name.clone(),
+                    expected,
+                    passed: result == expected,
+                    result,
+                });
+            }
+        }
+    }
+}
+
+impl Validation {
+    /// Whether the other host is known to see this disk, and may therefore write to it.
+    pub(super) fn is_same_disk(&self) -> bool {
+        self.same_disk == Some(Ok(()))
+    }
+
+    /// The verdicts.
+    pub(super) fn points(&self) -> Vec<Point> {
+        let point =
+            |(name, claim), failure: Option<String>, gap: Option<String>| match (failure, gap) {
+                (Some(why), _) => Point::new(name, claim, Answer::Failed).because(why),
+                (None, Some(why)) => Point::new(name, claim, Answer::NotProven).because(why),
+                (None, None) => Point::new(name, claim, Answer::Passed),
+            };
+        let halted = self
+            .halted
+            .as_ref()
+            .map(|why| format!("not tried to the end: {why}"));
+        let incomplete = self.hosts.iter().find_map(|host| {
+            let why = host.incomplete.as_ref()?;
+            Some(format!("on {}, {why}", host.host))
+        });
+        let wrong_write = |expected| {
+            let mut writes = self.writes.iter();
+            let wrong = writes.find(|write| write.expected == expected && !write.passed)?;
+            Some(format!(
+                "{} through {}: {}",
+                wrong.host, wrong.path, wrong.result
+            ))
+        };
+        let gap = halted.clone().or(incomplete);
+        let same_disk = match &self.same_disk {
+            Some(seen) => point(SAME_DISK, seen.clone().err(), None),
+            None => point(SAME_DISK, None, halted.clone()),
+        };
+        let failed = self.takeovers.iter().find_map(|one| one.error.clone());
+        vec![
+            same_disk,
+            point(PATHS_WRITE, wrong_write("written"), gap.clone()),
+            point(PATHS_REFUSED, wrong_write("refused"), gap),
+            point(TAKEOVER, failed, halted),
+        ]
+    }
+
+    pub(super) fn json(&self) -> Value {
+        json!({
+            "hosts": self.hosts,
+            "type": KIND.name(),
+            "abort": self.abort,
+            "writes": self.writes,
+            "takeovers": self.takeovers,
+        })
+    }
+
+    pub(super) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        for host in &self.hosts {
+            let Description {
+                kernel, qctl, disk, ..
+            } = host;
+            writeln!(
+                page,
+                "host        {}: {disk}, Linux {kernel}, qctl {qctl}",
+                host.host
+            )?;
+            for path in &host.paths {
+                let nexus = path.nexus.as_deref().unwrap_or("nexus not known");
+                writeln!(page, "  path      {}  {}  {nexus}", path.name, path.way)?;
+            }
+        }
+        for step in self.writes.chunk_by(|one, next| one.holder == next.holder) {
+            writeln!(page, "holder      {} ({})", step[0].holder, KIND.words())?;
+            for write in step {
+                let Attempt {
+                    host,
+                    path,
+                    result,
+                    expected,
+                    ..
+                } = write;
+                write!(page, "  write     {host} through {path}: {result}")?;
+                if !write.passed {
+                    write!(page, ", but it must be {expected}")?;
+                }
+                writeln!(page)?;
+            }
+        }
+        let preempt = if self.abort {
+            "PREEMPT AND ABORT"
+        } else {
+            "PREEMPT"
+        };
+        for Takeover {
+            host,
+            took_us,
+            error,
+        } in &self.takeovers
+        {
+            match error {
+                Some(why) => writeln!(page, "takeover    by {host} failed: {why}")?,
+                None => writeln!(
+                    page,
+                    "takeover    by {host}: {}.{} ms for REGISTER, {preempt} and the first write",
+                    took_us / 1000,
+                    took_us % 1000 / 100
+                )?,
+            }
+        }
+        Ok(())
+    }
+}

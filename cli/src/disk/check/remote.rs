@@ -1,0 +1,311 @@
+//! The second side of a check on another machine: `ssh HOST qctl disk check-agent`.
+//!
+//! Each message is one line of JSON. The first request names the disk, and the rest are those of
+//! [`super::host`]. The agent's lines have a prefix, because a login shell may print its own.
+//! When its input ends, however that happens, the agent removes the keys that it has registered.
+
+use super::host::{Description, Host, Local, Request, Response};
+use super::second;
+use crate::Context;
+use crate::cluster::ssh;
+use crate::disk::aptpl::Aptpl;
+use crate::disk::session::{DiskArg, Session};
+use crate::disk::{capacity, guard, list, opening};
+use crate::exit::{Exit, Failure};
+use crate::words::quoted;
+use quorum::keeper::die_with_parent;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::process::{Child, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::time::Duration;
+
+const AGENT: &str = "qctl disk check-agent";
+
+/// The prefix of the agent's lines. A change of the messages needs a new number.
+const PREFIX: &str = "qctl-check/1 ";
+
+/// The most that either side reads from the other in a whole check.
+const STREAM_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// The time for the login, which may ask for a password.
+const LOGIN_TIME_MAX: Duration = Duration::from_secs(300);
+
+/// A request may take as long as this many commands.
+const COMMANDS_PER_REQUEST: u32 = 32;
+
+const SSH_OPTIONS: [&str; 4] = [
+    "-T",
+    "-oRemoteCommand=none",
+    "-oServerAliveInterval=5",
+    "-oServerAliveCountMax=3",
+];
+
+/// The first request.
+#[derive(Serialize, Deserialize)]
+struct Open {
+    /// The disk's name on that host; `None` to find it by its WWID.
+    name: Option<String>,
+    wwid: String,
+    /// The iSCSI initiator name to use if that host has none.
+    initiator: Option<String>,
+    timeout: Duration,
+    lba: u64,
+}
+
+/// Why the agent did not open the disk.
+#[derive(Serialize, Deserialize)]
+struct Refusal {
+    code: u8,
+    message: String,
+    next: String,
+}
+
+/// The agent on another machine.
+pub(super) struct Remote {
+    destination: String,
+    ssh: Child,
+    lines: Receiver<String>,
+    /// The time for one request.
+    bound: Duration,
+}
+
+impl Remote {
+    /// Starts the agent, which opens the disk that `local` has open.
+    pub(super) fn open(
+        destination: &str,
+        name: Option<&str>,
+        local: &Local<'_>,
+        context: &Context,
+    ) -> Result<(Self, Description), Failure> {
+        ssh::check_destination(destination)?;
+        let session = &*local.session;
+        let Some(wwid) = session.disk.identity.wwid.clone() else {
+            return Err(Failure::new(
+                Exit::Unsupported,
+                format!("{} has no WWID to recognise it by", session.name()),
+                "configure one on the target, or run the check without --with",
+            ));
+        };
+        // A device node has another name on each host, but a URL does not.
+        let is_url = session.name().starts_with("iscsi:") || session.name().starts_with("emu:");
+        let open = Open {
+            name: name.or(is_url.then(|| session.name())).map(str::to_owned),
+            wwid,
+            initiator: second::other_name(context),
+            timeout: session.bound(),
+            lba: local.lba,
+        };
+        let unreachable = |why: String| {
+            Failure::new(
+                Exit::Transport,
+                format!("cannot run the second side of the check on {destination}: {why}"),
+                format!(
+                    "ssh {} qctl --version   (must work, and print {} or later)",
+                    quoted(destination),
+                    env!("CARGO_PKG_VERSION")
+                ),
+            )
+        };
+        let bound = session.bound() * COMMANDS_PER_REQUEST;
+        let mut remote = Self::start(destination, bound)
+            .map_err(|error| unreachable(format!("ssh: {error}")))?;
+        let opened: Result<Description, Refusal> = remote
+            .exchange(&open, LOGIN_TIME_MAX)
+            .map_err(unreachable)?;
+        let mut description = opened.map_err(|refusal| {
+            let mut exits = Exit::ALL.into_iter().skip(1);
+            let exit = exits.find(|exit| exit.code() == refusal.code);
+            let message = format!("on {destination}: {}", refusal.message);
+            Failure::new(exit.unwrap_or(Exit::Transport), message, refusal.next)
+        })?;
+        if description.host != destination {
+            description.host = format!("{destination} ({})", description.host);
+        }
+        refuse_shared_initiator(&Description::of(session), &description)?;
+        Ok((remote, description))
+    }
+
+    fn start(destination: &str, bound: Duration) -> io::Result<Self> {
+        let mut command = ssh::program()?;
+        command.args(SSH_OPTIONS).args(["--", destination, AGENT]);
+        die_with_parent(&mut command);
+        let mut ssh = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
+        let output = ssh.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let (sender, lines) = mpsc::channel();
+        std::thread::Builder::new().spawn(move || {
+            let lines = BufReader::new(output.take(STREAM_BYTES_MAX)).split(b'\n');
+            for line in lines.map_while(Result::ok) {
+                if let Some((_, message)) = String::from_utf8_lossy(&line).split_once(PREFIX) {
+                    drop(sender.send(message.to_owned()));
+                }
+            }
+        })?;
+        Ok(Self {
+            destination: destination.to_owned(),
+            ssh,
+            lines,
+            bound,
+        })
+    }
+
+    /// Sends one request and waits for its answer. A failure closes the connection, so that a late
+    /// answer cannot be taken for that of a later request.
+    fn exchange<T: DeserializeOwned>(
+        &mut self,
+        request: &impl Serialize,
+        bound: Duration,
+    ) -> Result<T, String> {
+        let closed = || "the connection is closed".to_owned();
+        let mut input = self.ssh.stdin.take().ok_or_else(closed)?;
+        let line = serde_json::to_string(request).map_err(|error| error.to_string())?;
+        let sent = input.write_all(format!("{line}\n").as_bytes());
+        sent.map_err(|_| closed())?;
+        let answer = self
+            .lines
+            .recv_timeout(bound)
+            .map_err(|error| match error {
+                mpsc::RecvTimeoutError::Timeout => format!("no answer within {bound:?}"),
+                mpsc::RecvTimeoutError::Disconnected => closed(),
+            })?;
+        let answer =
+            serde_json::from_str(&answer).map_err(|error| format!("bad answer: {error}"))?;
+        self.ssh.stdin = Some(input);
+        Ok(answer)
+    }
+
+    /// Whether a request has failed to reach the other machine.
+    pub(super) const fn is_lost(&self) -> bool {
+        self.ssh.stdin.is_none()
+    }
+}
+
+impl Host for Remote {
+    fn ask(&mut self, request: &Request) -> Response {
+        let response = self.exchange(request, self.bound);
+        response.unwrap_or_else(|why| Response::failed(format!("{}: {why}", self.destination)))
+    }
+}
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        if self.ssh.stdin.take().is_some() {
+            // The agent's output ends when it has cleaned up.
+            let _ended = self.lines.recv_timeout(self.bound);
+        }
+        let _gone = self.ssh.kill();
+        let _reaped = self.ssh.wait();
+    }
+}
+
+/// Refuses two hosts that the disk cannot tell apart.
+fn refuse_shared_initiator(here: &Description, there: &Description) -> Result<(), Failure> {
+    let initiators = |host: &Description| -> Vec<String> {
+        let nexuses = host.paths.iter().filter_map(|path| path.nexus.as_deref());
+        let names = nexuses.filter_map(|nexus| nexus.split([',', '>']).next());
+        names.map(str::to_owned).collect()
+    };
+    let theirs = initiators(there);
+    match initiators(here).iter().find(|name| theirs.contains(name)) {
+        None => Ok(()),
+        Some(name) => Err(Failure::usage(
+            format!(
+                "this host and {} are the same initiator, {name}",
+                there.host
+            ),
+            "give each host its own initiator name or NVMe host ID; --second names the disk there",
+        )),
+    }
+}
+
+/// `qctl disk check-agent`: serves requests from standard input until it ends.
+pub(in crate::disk) fn serve(context: &mut Context) -> Result<Exit, Failure> {
+    let mut lines = io::stdin().lock().take(STREAM_BYTES_MAX).lines();
+    let Some(Ok(line)) = lines.next() else {
+        return Ok(Exit::Done);
+    };
+    let open: Open = parse(&line)?;
+    let (mut session, description) = match open_disk(&open, context) {
+        Ok(opened) => opened,
+        Err(failure) => return refuse(failure, context),
+    };
+    let aptpl = Aptpl::keep(&mut session);
+    let (aptpl, mut local) = match (aptpl, Local::new(&mut session, open.lba)) {
+        (Ok(aptpl), Ok(local)) => (aptpl.bit, local),
+        (Err(failure), _) | (_, Err(failure)) => return refuse(failure, context),
+    };
+    reply(&Ok::<_, Refusal>(description), context)?;
+    let mut requests = lines.map_while(Result::ok);
+    let served = requests.try_for_each(|line| reply(&local.ask(&parse(&line)?), context));
+    local.ask(&Request::Unregister { aptpl });
+    served.map(|()| Exit::Done)
+}
+
+fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description), Failure> {
+    let mut names = match &open.name {
+        Some(name) => vec![name.clone()],
+        None => (list::whole_disks().into_iter())
+            .filter(|disk| disk.identity.wwid.as_ref() == Some(&open.wwid))
+            .map(|disk| disk.name)
+            .collect(),
+    };
+    let not_seen = |message| {
+        let next = "`qctl disk list` on that host shows its disks, and --second names one of them";
+        Failure::new(Exit::NoSuch, message, next)
+    };
+    if names.is_empty() {
+        return Err(not_seen(format!("no disk has the WWID {}", open.wwid)));
+    }
+    if context.global.initiator.is_none() {
+        context.global.initiator.clone_from(&open.initiator);
+    }
+    let arg: DiskArg = Session::options_of(names.remove(0), open.timeout);
+    opening::refuse_missing(&arg.disk)?;
+    let mut session = Session::open(&arg, context)?;
+    capacity::complete(&mut session);
+    let wwid = session.disk.identity.wwid.as_deref().unwrap_or("none");
+    if wwid != open.wwid {
+        return Err(not_seen(format!(
+            "{} is not the same disk: its WWID is {wwid}, not {}",
+            arg.disk, open.wwid
+        )));
+    }
+    if let Some(why) = guard::in_use(&session.disk).pop() {
+        return Err(Failure::new(Exit::Unsafe, why, "stop that use first"));
+    }
+    let mut description = Description::of(&session);
+    if !names.is_empty() {
+        let others = names.join(", ");
+        description.incomplete = Some(format!("no multipath map includes {others}"));
+    }
+    Ok((session, description))
+}
+
+fn refuse(failure: Failure, context: &mut Context) -> Result<Exit, Failure> {
+    let refusal = Refusal {
+        code: failure.exit.code(),
+        message: failure.message,
+        next: failure.next,
+    };
+    reply(&Err::<Description, _>(refusal), context).map(|()| failure.exit)
+}
+
+fn parse<T: DeserializeOwned>(line: &str) -> Result<T, Failure> {
+    serde_json::from_str(line).map_err(|error| {
+        Failure::usage(
+            format!("not a request of `qctl disk check --with`: {error}"),
+            "install the same version of qctl on both machines",
+        )
+    })
+}
+
+fn reply(message: &impl Serialize, context: &mut Context) -> Result<(), Failure> {
+    let message = serde_json::to_string(message).unwrap_or_default();
+    context
+        .output
+        .raw(format!("{PREFIX}{message}\n").as_bytes())
+}

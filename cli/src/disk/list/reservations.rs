@@ -1,0 +1,163 @@
+//! `qctl disk list --reservations`: who holds each disk, read from all disks in parallel.
+
+use crate::disk::session::{About, DiskArg, Reading, Session};
+use crate::disk::{parallel, view};
+use crate::exit::{Exit, Failure};
+use crate::output::{BAD, FAINT, Report, STRONG};
+use crate::words::{self, quoted};
+use crate::{Context, Global};
+use scsi::disk::Identity;
+use serde_json::{Value, json};
+use std::io::{self, Write};
+use std::time::Duration;
+
+/// One disk and its answer.
+struct Row {
+    about: About,
+    state: Result<Reading, Unreadable>,
+}
+
+struct Unreadable {
+    exit: Exit,
+    message: String,
+}
+
+/// Reads and prints the state of these disks. Text is printed without waiting for slow disks.
+pub(super) fn print(
+    disks: &[About],
+    timeout: Duration,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let Context { output, global } = context;
+    let name_width = disks.iter().map(|disk| disk.name.len()).max().unwrap_or(0);
+    let ask = |disk: &About| read(disk, timeout, global);
+    let table = |rows| Table { rows, name_width };
+    if output.is_json() || disks.is_empty() {
+        let table = table(parallel::map(disks, ask));
+        return match failure(&table.rows) {
+            Some(failure) => Err(failure.with(table)),
+            None => output.report(&table).map(|()| Exit::Done),
+        };
+    }
+    let mut rows = Vec::new();
+    let mut printed = Ok(());
+    parallel::stream(disks, ask, |batch| {
+        let batch = table(batch.into_iter().map(|(_, row)| row).collect());
+        if printed.is_ok() {
+            printed = output.report(&batch);
+        }
+        rows.extend(batch.rows);
+    });
+    printed?;
+    failure(&rows).map_or(Ok(Exit::Done), Err)
+}
+
+fn read(disk: &About, timeout: Duration, global: &Global) -> Row {
+    let arg: DiskArg = Session::options_of(disk.name.clone(), timeout);
+    let mut about = disk.clone();
+    let state = Session::open_to_list(&arg, global).and_then(|mut session| {
+        if about.identity == Identity::default() {
+            about = session.about();
+        }
+        session.read()
+    });
+    let state = state.map_err(|Failure { exit, message, .. }| Unreadable { exit, message });
+    Row { about, state }
+}
+
+/// The failure of the command, if a disk gave no answer. A disk that has no persistent
+/// reservations, or is under a SCSI-2 reservation, has answered.
+fn failure(rows: &[Row]) -> Option<Failure> {
+    let failed: Vec<(&str, Exit)> = rows
+        .iter()
+        .filter_map(|row| Some((row.about.name.as_str(), row.state.as_ref().err()?.exit)))
+        .filter(|(_, exit)| !is_unsupported(*exit) && *exit != Exit::Conflict)
+        .collect();
+    let (name, exit) = failed.first()?;
+    Some(Failure::new(
+        *exit,
+        format!("{} of {} disks could not be read", failed.len(), rows.len()),
+        format!("qctl disk show {}   (the first of them)", quoted(name)),
+    ))
+}
+
+fn is_unsupported(exit: Exit) -> bool {
+    matches!(exit, Exit::Unsupported | Exit::IllegalRequest)
+}
+
+struct Table {
+    rows: Vec<Row>,
+    name_width: usize,
+}
+
+impl Report for Table {
+    fn schema(&self) -> &'static str {
+        "disk-reservations"
+    }
+
+    fn json(&self) -> Value {
+        let disks = self.rows.iter().map(|row| {
+            let (code, state, met) = match &row.state {
+                Ok(reading) => (0, view::state_json(reading), reading.met.as_slice()),
+                Err(why) => (
+                    why.exit.code(),
+                    json!({ "unreadable": why.message }),
+                    &[][..],
+                ),
+            };
+            json!({
+                "disk": view::about_json(&row.about),
+                "code": code,
+                "state": state,
+                "attentions": view::met_json(met),
+            })
+        });
+        json!({ "disks": disks.collect::<Value>() })
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        if self.rows.is_empty() {
+            writeln!(page, "this host has no disk that can have reservations")?;
+        }
+        for Row { about, state } in &self.rows {
+            let (name, width) = (&about.name, self.name_width);
+            let wwid = about.identity.wwid.as_deref().unwrap_or("no WWID");
+            write!(page, "{STRONG}{name:width$}{STRONG:#}  {wwid}  ")?;
+            match state {
+                Ok(reading) => {
+                    writeln!(page, "{}", summary(reading))?;
+                    view::met_text(page, &reading.met)?;
+                }
+                Err(why) if is_unsupported(why.exit) => {
+                    writeln!(page, "{FAINT}no persistent reservations{FAINT:#}")?;
+                }
+                Err(why) if why.exit == Exit::Conflict => {
+                    writeln!(page, "SCSI-2 reservation, holder unknown")?;
+                }
+                Err(why) => writeln!(page, "{BAD}unreadable{BAD:#}: {}", why.message)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The reservation, its holder and the number of registrations, on one line.
+fn summary(reading: &Reading) -> String {
+    let state = &reading.state;
+    let registrations = view::count(state.registrations.len(), "registration", "registrations");
+    let Some(held) = state.reservation else {
+        return format!("not reserved, {registrations}");
+    };
+    let Some(key) = held.key else {
+        return format!("{} held by every registrant, {registrations}", held.kind);
+    };
+    let mut text = format!("{} held by {key}", held.kind);
+    let holder = (state.registrations.iter()).find(|entry| entry.holder == Some(true));
+    if let Some(nexus) = holder.and_then(|entry| entry.nexus.as_ref()) {
+        text += &format!(" at {nexus}");
+    }
+    if let Some(owner) = words::key_owner(key) {
+        text += &format!(" ({owner})");
+    }
+    format!("{text}, {registrations}")
+}

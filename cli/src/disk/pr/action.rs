@@ -1,0 +1,204 @@
+//! What a verb does with one open disk. The same code serves one disk, several disks and a session.
+
+use crate::Global;
+use crate::disk::change::{self, Change, Sender, Step};
+use crate::disk::condition::Condition;
+use crate::disk::plan::{Consent, Plan};
+use crate::disk::session::{DiskArg, Reading, Session};
+use crate::disk::{aptpl::Aptpl, opening, temporary_key};
+use crate::exit::{Exit, Failure};
+use crate::interrupt::Interrupts;
+use crate::output::{self, Report};
+use crate::words::quoted;
+use scsi::disk::{Purpose, Way};
+use scsi::reservation::{Support, Verb};
+
+/// A verb with its options.
+pub(super) enum Action {
+    /// It only reads.
+    Query(Box<dyn Query>),
+    /// It changes the disk.
+    Operation(Box<dyn Operation>),
+}
+
+/// What a verb prints, and its exit code.
+pub(super) type Done = (Box<dyn Report>, Exit);
+
+/// A verb that only reads.
+pub(super) trait Query: Sync {
+    /// Reads from the disk.
+    fn ask(&self, session: &mut Session) -> Result<Done, Failure>;
+}
+
+/// A verb that changes the disk.
+pub(super) trait Operation: Sync {
+    /// The operator's consent, if the verb is dangerous.
+    fn consent(&self) -> Option<&Consent> {
+        None
+    }
+
+    /// Decides what to send. It may read from the disk, but changes nothing.
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure>;
+
+    /// Sends the prepared commands.
+    fn send(&self, sender: &mut Sender<'_>, prepared: &Prepared) -> Result<(), Failure> {
+        send_steps(sender, &prepared.change.steps)
+    }
+}
+
+/// A change, with what its plan shows.
+pub(super) struct Prepared {
+    pub(super) change: Change,
+    /// Who loses what.
+    pub(super) losses: Vec<String>,
+    /// Why the change must not be made.
+    pub(super) refusals: Vec<String>,
+    /// The next step after a refusal, if an option lifts it.
+    pub(super) remedy: Option<String>,
+    /// The user's choice, for a verb with `--aptpl` and `--no-aptpl`.
+    pub(super) aptpl: Option<Aptpl>,
+}
+
+impl From<Change> for Prepared {
+    fn from(change: Change) -> Self {
+        Self {
+            change,
+            losses: Vec::new(),
+            refusals: Vec::new(),
+            remedy: None,
+            aptpl: None,
+        }
+    }
+}
+
+/// How long the login to an iSCSI target lasts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Login {
+    /// It ends with this verb.
+    OneVerb,
+    /// Further verbs follow in it.
+    Shared,
+}
+
+/// What every verb of one command works with.
+pub(super) struct Runner<'a> {
+    pub(super) global: &'a Global,
+    pub(super) interrupts: &'a Interrupts,
+    pub(super) login: Login,
+}
+
+impl Action {
+    /// Opens the disk. For an operation over iSCSI the caller must hold the host's turn.
+    pub(super) fn open(&self, disk: &DiskArg, global: &Global) -> Result<Session, Failure> {
+        match self {
+            Self::Query(_) => {
+                opening::refuse_missing(&disk.disk)?;
+                Session::open_for(Purpose::Look, None, disk, global)
+            }
+            Self::Operation(_) => Session::open_for(Purpose::Change, None, disk, global),
+        }
+    }
+}
+
+impl Runner<'_> {
+    /// Runs a verb on a disk, with the consent given on its own command line.
+    pub(super) fn run(&self, action: &Action, session: &mut Session) -> Result<Done, Failure> {
+        match action {
+            Action::Query(query) => query.ask(session),
+            Action::Operation(operation) => self.operate(&**operation, session, |session, plan| {
+                let dry_run = match operation.consent() {
+                    Some(consent) => consent.decide(session, plan)?,
+                    None => None,
+                };
+                if dry_run.is_none() {
+                    self.interrupts.arm();
+                }
+                Ok(dry_run)
+            }),
+        }
+    }
+
+    /// Prepares an operation and passes its plan to `approve`. If that returns the plan, it is
+    /// the result and nothing is sent. The caller arms the interrupts before it approves.
+    pub(super) fn operate(
+        &self,
+        operation: &dyn Operation,
+        session: &mut Session,
+        approve: impl FnOnce(&Session, Plan) -> Result<Option<Plan>, Failure>,
+    ) -> Result<Done, Failure> {
+        let reading = session.read()?;
+        let mut prepared = operation.prepare(session, &reading)?;
+        let remarks = &mut prepared.change.remarks;
+        remarks.extend(prepared.aptpl.and_then(|aptpl| aptpl.remark(session)));
+        let may_forget = self.login == Login::OneVerb && may_forget_logins(session);
+        let warning = (may_forget && leaves_key(&prepared.change)).then(|| login_warning(session));
+        prepared.change.remarks.extend(warning.clone());
+
+        let before = Condition::of_reading(reading);
+        let (losses, refusals) = (prepared.losses.clone(), prepared.refusals.clone());
+        let plan = Plan::new(session, &before, &prepared.change, losses, refusals);
+        if let Some(plan) = approve(session, plan.with_remedy(prepared.remedy.clone()))? {
+            return Ok((Box::new(plan), Exit::Done));
+        }
+        if let Some(warning) = warning {
+            output::warning(&warning);
+        }
+        let send = |sender: &mut Sender<'_>| {
+            operation.send(sender, &prepared)?;
+            (prepared.aptpl).map_or(Ok(()), |aptpl| aptpl.verify_off(sender.session))
+        };
+        match change::carry_out_by(session, self.interrupts, before, &prepared.change, send) {
+            Ok(report) => Ok((Box::new(report), Exit::Done)),
+            Err(mut failure) => {
+                if may_forget && failure.exit == Exit::Conflict {
+                    failure.next += &format!("\n{}", login_warning(session));
+                }
+                Err(failure)
+            }
+        }
+    }
+}
+
+/// Sends the steps in order, up to the first that fails. If that is a PREEMPT under a temporary
+/// key, the next step is still sent, because it gives the path its own key back.
+pub(super) fn send_steps(sender: &mut Sender<'_>, steps: &[Step]) -> Result<(), Failure> {
+    for (index, step) in steps.iter().enumerate() {
+        let Err(failure) = sender.send(step) else {
+            continue;
+        };
+        if matches!(step.verb, Verb::Preempt { key, .. } if temporary_key::is_temporary(key))
+            && let Some(restore) = steps.get(index + 1)
+        {
+            // The report lists this command and its outcome.
+            let _restored = sender.send(restore);
+        }
+        return Err(failure);
+    }
+    Ok(())
+}
+
+/// Whether the target may take each login for a new nexus, as tgt does. No command asks for that.
+/// tgt also lacks READ FULL STATUS, and a target that has it shows whose a key is.
+fn may_forget_logins(session: &Session) -> bool {
+    let path = &session.disk.paths[0];
+    path.way == Way::Iscsi && path.reservations.capabilities().full_status == Support::No
+}
+
+fn leaves_key(change: &Change) -> bool {
+    matches!(
+        change.steps.last().map(|step| &step.verb),
+        Some(
+            Verb::Register { new: Some(_), .. }
+                | Verb::RegisterIgnoringExisting { new: Some(_), .. }
+        )
+    )
+}
+
+fn login_warning(session: &Session) -> String {
+    let disk = quoted(session.name());
+    format!(
+        "this target may take each login for a new nexus, as tgt does: a key that one command \
+         registers is then useless to the next. `qctl disk pr session {disk}` runs several verbs \
+         in one login, and `qctl disk pr clear {disk} --unregistered` removes all keys"
+    )
+}

@@ -1,0 +1,267 @@
+//! `clear`: removes the reservation and every registration.
+//!
+//! Only a registrant can send CLEAR. With `--unregistered` this host registers a temporary key
+//! first, and then waits as a challenger does: an owner that is alive removes that key.
+
+use super::action::{self, Operation, Prepared};
+use super::actor::{self, Actor};
+use crate::args::KeyArg;
+use crate::clock;
+use crate::disk::aptpl::Aptpl;
+use crate::disk::change::{self, Change, Sender, Step};
+use crate::disk::condition::Condition;
+use crate::disk::own::Own;
+use crate::disk::plan::Consent;
+use crate::disk::session::{Reading, Session};
+use crate::disk::{guard, temporary_key, view};
+use crate::exit::{Exit, Failure, Outcome};
+use crate::words::quoted;
+use quorum_core::arbitration::Mode;
+use quorum_core::times::Profile;
+use scsi::reservation::{Key, PersistentState, Verb};
+use std::time::Duration;
+
+/// The interval between two reads while the holder is given time to defend.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// `qctl disk pr clear`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Every host loses its registration, and gets a unit attention. This host must be
+registered, unless --unregistered is given.
+
+--unregistered removes a stale reservation. It registers a temporary key and
+waits. If the key is removed, or anything else changes, the disk is in use and
+the command exits with 107. A holder that never defends, such as fence_scsi,
+looks the same dead or alive: make sure that it is down.
+
+Examples:
+  qctl disk pr clear DISK    prints what would happen, and a token
+  qctl disk pr clear DISK --yes --if TOKEN
+  qctl disk pr clear /dev/mapper/shelf1 /dev/mapper/shelf2 --unregistered")]
+pub(super) struct Args {
+    /// This host's key; without it, what the disk tells
+    #[arg(long, value_name = "KEY")]
+    key: Option<KeyArg>,
+    /// Remove a stale reservation without being registered, unless its holder defends it
+    #[arg(long, conflicts_with = "key")]
+    unregistered: bool,
+    /// How long the holder is given to defend [default: 7s, as in the profile classic]
+    #[arg(long, value_name = "DURATION", requires = "unregistered",
+          value_parser = crate::args::positive_duration)]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+impl Operation for Args {
+    fn consent(&self) -> Option<&Consent> {
+        Some(&self.consent)
+    }
+
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
+        let disk = session.name().to_owned();
+        let mut prepared = Prepared {
+            losses: losses(reading),
+            refusals: guard::in_use(&session.disk),
+            ..Change {
+                name: "PR CLEAR",
+                steps: Vec::new(),
+                expectation: Box::new(move |after| is_cleared(after, &disk)),
+                spc2: false,
+                remarks: session.disk.remarks.clone(),
+            }
+            .into()
+        };
+        if self.unregistered {
+            self.prepare_challenge(session, reading, &mut prepared)?;
+        } else {
+            let actor =
+                actor::find(session, reading, self.key.as_ref()).map_err(|mut failure| {
+                    failure.next += "\nor add --unregistered to remove a stale reservation";
+                    failure
+                })?;
+            prepared.change.steps.push(clear(actor));
+        }
+        Ok(prepared)
+    }
+
+    fn send(&self, sender: &mut Sender<'_>, prepared: &Prepared) -> Result<(), Failure> {
+        let steps = &prepared.change.steps;
+        let (true, Some((last, register))) = (self.unregistered, steps.split_last()) else {
+            return action::send_steps(sender, steps);
+        };
+        let Verb::Clear { key } = last.verb else {
+            unreachable!("the last step is CLEAR")
+        };
+        let before = sender.read()?.state;
+        if let Some(step) = register.first() {
+            sender.send(step).map_err(|mut failure| {
+                if failure.exit == Exit::Conflict {
+                    failure.next = "if this host is registered, use --key instead".to_owned();
+                }
+                failure
+            })?;
+        }
+        let cleared = self.await_defence(sender, key, &before);
+        let cleared = cleared.and_then(|()| sender.send(last));
+        cleared.map_err(|failure| match register.first() {
+            Some(step) => withdraw(sender, step, failure),
+            None => failure,
+        })
+    }
+}
+
+impl Args {
+    fn wait(&self) -> Duration {
+        let slowest = Profile::Classic.times(Mode::Persistent).challenge_wait;
+        self.wait.unwrap_or(slowest)
+    }
+
+    /// Adds the steps of `--unregistered`. A path that is known to be registered uses its own key.
+    fn prepare_challenge(
+        &self,
+        session: &mut Session,
+        reading: &Reading,
+        prepared: &mut Prepared,
+    ) -> Result<(), Failure> {
+        let (state, change) = (&reading.state, &mut prepared.change);
+        if state.registrations.is_empty() {
+            let remark = "the disk has no reservation and no registration: nothing to send";
+            change.remarks.push(remark.to_owned());
+            return Ok(());
+        }
+        if let Ok(actor) = actor::find(session, reading, None) {
+            // An arbiter on this very nexus would not remove the key, because it is its own.
+            let holds = state.reservation.and_then(|held| held.key) == Some(actor.key);
+            if holds && prepared.refusals.is_empty() {
+                prepared.remedy = Some("stop its user, or leave out --unregistered".to_owned());
+                let why = format!("this host holds the reservation, as {}", actor.key);
+                prepared.refusals.push(why);
+            }
+            change.steps.push(clear(actor));
+        } else {
+            let key = temporary_key::fresh(state);
+            let verb = temporary_key::register(None, Some(key), Aptpl::keep(session)?.bit);
+            change.steps = vec![Step { path: 0, verb }, clear(Actor { path: 0, key })];
+        }
+        if state.reservation.is_some() {
+            change.remarks.push(format!(
+                "the holder is given {:?} to defend before CLEAR is sent; one that never defends, \
+                 such as fence_scsi, loses the disk even if it is alive",
+                self.wait()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Watches the disk for the whole wait, and fails as soon as another host is seen to act.
+    fn await_defence(
+        &self,
+        sender: &mut Sender<'_>,
+        key: Key,
+        before: &PersistentState,
+    ) -> Result<(), Failure> {
+        let wait = before.reservation.map_or(Duration::ZERO, |_| self.wait());
+        let end = clock::since_boot() + wait;
+        let others = |state: &PersistentState| {
+            let keys = state.registrations.iter().map(|entry| entry.key);
+            let mut keys: Vec<Key> = keys.filter(|other| *other != key).collect();
+            keys.sort_unstable();
+            (keys, state.reservation)
+        };
+        loop {
+            // Only a read that was sent after the wait shows that the key has survived it.
+            let left = end.saturating_sub(clock::since_boot());
+            let state = sender.read()?.state;
+            let (exit, why) = if sender.interrupts.came() {
+                (Exit::Aborted, "interrupted")
+            } else if !state.has_key(key) {
+                let why = "the holder is alive and defends the disk: it removed this host's key";
+                (Exit::Unsafe, why)
+            } else if others(&state) != others(before) {
+                let why = "another host is using the disk: its registrations have just changed";
+                (Exit::Unsafe, why)
+            } else if left.is_zero() {
+                return Ok(());
+            } else {
+                sender.interrupts.wait(left.min(POLL_INTERVAL));
+                continue;
+            };
+            let disk = quoted(sender.session.name());
+            return Err(Failure::new(
+                exit,
+                format!("PR CLEAR was not sent: {why}"),
+                format!("qctl disk show {disk}   (who holds it)"),
+            ));
+        }
+    }
+}
+
+const fn clear(Actor { path, key }: Actor) -> Step {
+    Step {
+        path,
+        verb: Verb::Clear { key },
+    }
+}
+
+/// Removes the temporary key that `registered` added, after the clear has failed.
+fn withdraw(sender: &mut Sender<'_>, registered: &Step, mut failure: Failure) -> Failure {
+    let Verb::Register { new: Some(key), .. } = registered.verb else {
+        unreachable!("the first step registers")
+    };
+    if failure.outcome == Outcome::None {
+        failure.outcome = Outcome::Done;
+    }
+    if sender.read().is_ok_and(|now| !now.state.has_key(key)) {
+        return failure;
+    }
+    let withdrawn = Aptpl::keep(sender.session).and_then(|aptpl| {
+        sender.send(&Step {
+            path: registered.path,
+            verb: temporary_key::register(Some(key), None, aptpl.bit),
+        })
+    });
+    if withdrawn.is_err() {
+        let disk = quoted(sender.session.name());
+        failure.next += &format!("\nqctl disk check {disk} --cleanup   (removes the key {key})");
+    }
+    failure
+}
+
+fn losses(reading: &Reading) -> Vec<String> {
+    let held = reading.state.reservation.as_ref();
+    let mut losses: Vec<String> = reading
+        .entries()
+        .map(|(entry, own)| {
+            let whose = match own {
+                Own::Path(_) => " (this host)",
+                Own::Other | Own::Unknown => "",
+            };
+            let nexus = view::nexus_words(entry);
+            format!("{} at {nexus}{whose} loses its registration", entry.key)
+        })
+        .collect();
+    if held.is_some() {
+        let held = view::reservation_words(held);
+        losses.push(format!(
+            "the reservation is gone: {held}; anybody may write"
+        ));
+    }
+    losses
+}
+
+fn is_cleared(after: &Condition, disk: &str) -> Result<(), Failure> {
+    let state = &change::read_back_of(after, disk)?.state;
+    // Other hosts may register again at once, so their keys prove nothing.
+    let mut keys = state.registrations.iter().map(|entry| entry.key);
+    let what = if state.reservation.is_some() {
+        let held = view::reservation_words(state.reservation.as_ref());
+        format!("a reservation is there (another may have taken it just now): {held}")
+    } else if let Some(key) = keys.find(|key| temporary_key::is_temporary(*key)) {
+        format!("the temporary key {key} is still registered")
+    } else {
+        return Ok(());
+    };
+    Err(change::reads_otherwise(&what, disk))
+}

@@ -1,0 +1,249 @@
+//! Runs a verb on the disks of its command line.
+//!
+//! Several disks are handled in parallel, and each succeeds or fails by itself. A dangerous verb
+//! makes two passes: the first plans every disk, and the second opens each disk again and changes
+//! it. No disk stays open in between, because two logins to one iSCSI target as the same nexus
+//! would end each other. For the same reason the units of one target take turns.
+
+use super::action::{Action, Done, Login, Operation, Runner};
+use super::results::{DiskResult, Results};
+use crate::Context;
+use crate::disk::plan::{self, Consent};
+use crate::disk::session::{DiskArg, Met, Session, Via};
+use crate::disk::{parallel, turn};
+use crate::exit::{Exit, Failure};
+use crate::interrupt::Interrupts;
+use scsi::iscsi::initiator::Url;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+/// The disks of a verb, and how to reach them.
+#[derive(clap::Args, Debug)]
+pub(super) struct DisksArg {
+    /// One or more disks: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY,
+    /// iscsi://..., or emu:FILE?nexus=NAME
+    #[arg(value_name = "DISK", required = true)]
+    disks: Vec<String>,
+    /// How long one command may take
+    #[arg(long, value_name = "DURATION", default_value = "10s",
+          value_parser = crate::args::positive_duration)]
+    timeout: Duration,
+    /// How commands travel, where the disk leaves a choice
+    #[arg(long, value_name = "WAY")]
+    via: Option<Via>,
+}
+
+impl DisksArg {
+    /// Runs the verb and prints its result.
+    pub(super) fn run(self, action: &Action, context: &mut Context) -> Result<Exit, Failure> {
+        let interrupts = Interrupts::catch(context.output.is_json());
+        let runner = Runner {
+            global: &context.global,
+            interrupts: &interrupts,
+            login: Login::OneVerb,
+        };
+        let _turn = match (action, self.disks.iter().find(|disk| turn::is_needed(disk))) {
+            (Action::Operation(_), Some(disk)) => turn::take_if_needed(disk, self.timeout)?,
+            _ => None,
+        };
+        let disks: Vec<DiskArg> = (self.disks.into_iter())
+            .map(|disk| DiskArg {
+                disk,
+                timeout: self.timeout,
+                via: self.via,
+            })
+            .collect();
+        let (report, exit) = match disks.as_slice() {
+            [disk] => runner.run(action, &mut action.open(disk, runner.global)?)?,
+            disks => Several::new(runner, action, disks)?.run()?,
+        };
+        context.output.report(&*report)?;
+        Ok(exit)
+    }
+}
+
+struct Several<'a> {
+    runner: Runner<'a>,
+    action: &'a Action,
+    disks: &'a [DiskArg],
+    /// One lock for each iSCSI target, by its name.
+    targets: BTreeMap<String, Mutex<()>>,
+}
+
+/// What the first pass found on one disk.
+struct Planned<'a> {
+    disk: &'a DiskArg,
+    result: DiskResult,
+    wwid: Option<String>,
+    /// The token of the disk's own plan, or `None` if the verb cannot run on this disk.
+    token: Option<String>,
+    met: Vec<Met>,
+}
+
+impl<'a> Several<'a> {
+    fn new(runner: Runner<'a>, action: &'a Action, disks: &'a [DiskArg]) -> Result<Self, Failure> {
+        refuse_duplicates(disks.iter().map(|disk| (&disk.disk, &disk.disk)))?;
+        let targets = disks.iter().filter_map(target_of);
+        Ok(Self {
+            runner,
+            action,
+            disks,
+            targets: targets.map(|target| (target, Mutex::new(()))).collect(),
+        })
+    }
+
+    fn run(&self) -> Result<Done, Failure> {
+        let Action::Operation(operation) = self.action else {
+            return self.run_each(|session| self.runner.run(self.action, session));
+        };
+        if let Some(consent) = operation.consent() {
+            return self.run_dangerous(&**operation, consent);
+        }
+        self.runner.interrupts.arm();
+        self.run_each(|session| self.runner.operate(&**operation, session, |_, _| Ok(None)))
+    }
+
+    fn run_each(
+        &self,
+        job: impl Fn(&mut Session) -> Result<Done, Failure> + Sync,
+    ) -> Result<Done, Failure> {
+        Results::new(parallel::map(self.disks, |disk| self.on_disk(disk, &job))).finish()
+    }
+
+    fn run_dangerous(&self, operation: &dyn Operation, consent: &Consent) -> Result<Done, Failure> {
+        let disks: Vec<&DiskArg> = self.disks.iter().collect();
+        let planned = parallel::map(&disks, |disk| self.plan(operation, consent, disk));
+        let wwids = planned
+            .iter()
+            .filter_map(|one| Some((one.wwid.as_ref()?, &one.disk.disk)));
+        refuse_duplicates(wwids)?;
+        let token = token(&planned);
+        let refusal = self.lacks_consent(consent, &token);
+        if consent.dry_run || refusal.is_some() {
+            let results = planned.into_iter().map(|one| one.result).collect();
+            let plan = Results::plan(results, token);
+            return match refusal {
+                Some(failure) => Err(failure.with(plan)),
+                None => plan.finish(),
+            };
+        }
+        self.runner.interrupts.arm();
+        let results = parallel::map(&planned, |one| {
+            let Some(token) = &one.token else {
+                return one.result.clone();
+            };
+            self.on_disk(one.disk, |session| {
+                session.carry_over(one.met.clone());
+                self.runner.operate(operation, session, |session, plan| {
+                    consent.check_wwid_prefix(session)?;
+                    let token = consent.token.as_ref().map(|_| token.as_str());
+                    plan.in_group().permitted()?.unchanged_since(token)?;
+                    Ok(None)
+                })
+            })
+        });
+        Results::new(results).finish()
+    }
+
+    fn plan<'d>(
+        &self,
+        operation: &dyn Operation,
+        consent: &Consent,
+        disk: &'d DiskArg,
+    ) -> Planned<'d> {
+        let (mut wwid, mut token, mut met) = (None, None, Vec::new());
+        let result = self.on_disk(disk, |session| {
+            wwid.clone_from(&session.disk.identity.wwid);
+            self.runner.operate(operation, session, |session, plan| {
+                consent.check_wwid_prefix(session)?;
+                let plan = plan.in_group().permitted()?;
+                token = Some(plan.token().to_owned());
+                met = plan.attentions().to_vec();
+                Ok(Some(plan.into_dry_run()))
+            })
+        });
+        Planned {
+            disk,
+            result,
+            wwid,
+            token,
+            met,
+        }
+    }
+
+    /// Why the plan with this token is not carried out. A dry run needs no consent.
+    fn lacks_consent(&self, consent: &Consent, token: &str) -> Option<Failure> {
+        let unstable = self.disks.iter().find(|disk| plan::unstable(&disk.disk));
+        let why = match (&consent.token, unstable) {
+            _ if consent.dry_run => return None,
+            _ if !consent.yes => "the command is dangerous, and needs --yes".to_owned(),
+            (Some(given), _) if given != token => {
+                format!("the disks have changed since the plan {given}")
+            }
+            (None, Some(disk)) => format!(
+                "{} can be another disk after the next boot, so the command needs --if",
+                disk.disk
+            ),
+            _ => return None,
+        };
+        Some(Failure::new(
+            Exit::Unsafe,
+            format!("nothing was sent: {why}"),
+            format!("read the plan above, then repeat the command with: --yes --if {token}"),
+        ))
+    }
+
+    fn on_disk(
+        &self,
+        disk: &DiskArg,
+        job: impl FnOnce(&mut Session) -> Result<Done, Failure>,
+    ) -> DiskResult {
+        let changes = matches!(self.action, Action::Operation(_));
+        let lock = target_of(disk).filter(|_| changes);
+        let lock = lock.and_then(|target| self.targets.get(&target));
+        let _login = lock.map(|lock| lock.lock().unwrap_or_else(PoisonError::into_inner));
+        let result = if self.runner.interrupts.came() {
+            Err(Failure::new(
+                Exit::Aborted,
+                "interrupted before anything was sent to this disk",
+                "run the command again for this disk",
+            ))
+        } else {
+            let session = self.action.open(disk, self.runner.global);
+            session.and_then(|mut session| job(&mut session))
+        };
+        DiskResult::new(&disk.disk, result)
+    }
+}
+
+fn target_of(disk: &DiskArg) -> Option<String> {
+    Url::parse(&disk.disk).ok().map(|url| url.target)
+}
+
+/// Refuses two names with the same identity. Each item is an identity and a name.
+fn refuse_duplicates<'a>(
+    disks: impl Iterator<Item = (&'a String, &'a String)>,
+) -> Result<(), Failure> {
+    let mut seen = BTreeMap::new();
+    for (identity, name) in disks {
+        if let Some(first) = seen.insert(identity, name) {
+            return Err(Failure::usage(
+                format!("{first} and {name} are the same disk"),
+                "name each disk once; for a disk with several paths, name its multipath map",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// One token for all plans. Each disk's own token covers its WWID and its state.
+fn token(planned: &[Planned<'_>]) -> String {
+    let mut lines: Vec<String> = planned
+        .iter()
+        .map(|one| format!("{:?} {:?}", one.disk.disk, one.token))
+        .collect();
+    lines.sort();
+    let hash = plan::fnv1a(lines.concat().as_bytes());
+    format!("d{}-{hash:08x}", planned.len())
+}

@@ -1,0 +1,290 @@
+//! Preempting this host's own key, which removes it from nexuses that can no longer act: a dead
+//! path, or a session from before a reboot.
+//!
+//! | the reservation | commands |
+//! |---|---|
+//! | held under the key | PREEMPT of the key: the sender stays registered and becomes the holder |
+//! | any other, or none | REGISTER a temporary key, PREEMPT the old one, REGISTER it again |
+//!
+//! The temporary key is needed because a PREEMPT that takes nothing over unregisters its sender too
+//! (SPC-4 5.13.11.2.5), and an All Registrants reservation would end with its last registrant. In
+//! both cases the host's other paths lose their registrations, and must be registered again.
+
+use super::action::Prepared;
+use super::actor::Actor;
+use super::{hold, register};
+use crate::disk::aptpl::Aptpl;
+use crate::disk::change::{self, Change, Step};
+use crate::disk::condition::Condition;
+use crate::disk::own::{self, Own};
+use crate::disk::session::{Reading, Session};
+use crate::disk::{guard, temporary_key, view};
+use crate::exit::Failure;
+use crate::words::quoted;
+use scsi::disk::Way;
+use scsi::iscsi::initiator::{PORTALS_MAX, verbs_isid};
+use scsi::reservation::{Key, RegisterOptions, Registration, ReservationType, Verb};
+
+/// One preemption of this host's own key.
+pub(super) struct OwnPreempt<'a> {
+    pub(super) session: &'a Session,
+    pub(super) reading: &'a Reading,
+    /// The path that keeps the key.
+    pub(super) actor: Actor,
+    /// The type to hold afterwards; `None` keeps the type in force.
+    pub(super) kind: Option<ReservationType>,
+    pub(super) abort: bool,
+    pub(super) aptpl: Aptpl,
+}
+
+impl OwnPreempt<'_> {
+    /// The whole change: preempt, then register every working path.
+    pub(super) fn prepare(&self, name: &'static str) -> Prepared {
+        let (actor, kind, takes) = (self.actor, self.kind(), self.takes());
+        let mut steps = self.preempt_steps();
+        steps.extend(self.register_steps());
+        let paths: Vec<usize> = steps.iter().map(|step| step.path).collect();
+        let working = self.session.working().len();
+        // The kernel's calls hide how many paths a map has.
+        let knows_paths = self.session.disk.paths[actor.path].way != Way::IocPr;
+        let disk = self.session.name().to_owned();
+        let expectation = move |after: &Condition| {
+            let reading = change::read_back_of(after, &disk)?;
+            let with_key = || {
+                reading
+                    .entries()
+                    .filter(|(entry, _)| entry.key == actor.key)
+            };
+            let is_stale = |own| own == Own::Other || matches!(own, Own::Path(p) if p >= working);
+            if with_key().any(|(_, own)| is_stale(own))
+                || knows_paths && with_key().count() > working
+            {
+                let what = format!("{} is still registered at another nexus", actor.key);
+                return Err(change::reads_otherwise(&what, &disk));
+            }
+            register::is_registered(after, actor.key, &paths, &disk)?;
+            if takes {
+                hold::is_held(after, actor, kind, &disk)?;
+            }
+            Ok(())
+        };
+        let change = Change {
+            name,
+            steps,
+            expectation: Box::new(expectation),
+            spc2: false,
+            remarks: self.session.disk.remarks.clone(),
+        };
+        Prepared {
+            losses: self.losses(),
+            refusals: guard::in_use(&self.session.disk),
+            aptpl: Some(self.aptpl),
+            ..change.into()
+        }
+    }
+
+    /// The commands after which only the acting path has the key.
+    pub(super) fn preempt_steps(&self) -> Vec<Step> {
+        let Actor { path, key } = self.actor;
+        let preempt = |sender| Verb::Preempt {
+            key: sender,
+            victim: Some(key),
+            kind: self.kind(),
+            abort: self.abort,
+        };
+        let replace = |existing, new| Verb::Register {
+            existing: Some(existing),
+            new: Some(new),
+            options: register::options_for(self.reading, path, &self.aptpl),
+        };
+        let verbs = if self.takes() {
+            vec![preempt(key)]
+        } else if self.registrations().count() > 1 {
+            let temporary = temporary_key::fresh(&self.reading.state);
+            vec![
+                replace(key, temporary),
+                preempt(temporary),
+                replace(temporary, key),
+            ]
+        } else {
+            Vec::new()
+        };
+        verbs.into_iter().map(|verb| Step { path, verb }).collect()
+    }
+
+    /// The commands that give the key to the other working paths.
+    pub(super) fn register_steps(&self) -> Vec<Step> {
+        register_other_paths(self.session, self.reading, self.actor, &self.aptpl)
+    }
+
+    fn takes(&self) -> bool {
+        let held = self.reading.state.reservation;
+        held.is_some_and(|held| held.key == Some(self.actor.key))
+    }
+
+    fn kind(&self) -> ReservationType {
+        let in_force = self.reading.state.reservation.map(|held| held.kind);
+        (self.kind.or(in_force)).unwrap_or(ReservationType::WriteExclusive)
+    }
+
+    fn registrations(&self) -> impl Iterator<Item = (&Registration, Own)> {
+        let key = self.actor.key;
+        let entries = self.reading.entries();
+        entries.filter(move |(entry, _)| entry.key == key)
+    }
+
+    fn losses(&self) -> Vec<String> {
+        let Actor { path, key } = self.actor;
+        let paths = &self.reading.paths;
+        let has_twin = |own| has_twin(self.session, self.reading, key, own);
+        let others = self
+            .registrations()
+            .filter(|(_, own)| *own != Own::Path(path) || has_twin(*own));
+        let mut losses: Vec<String> = others
+            .map(|(entry, own)| {
+                let fate = match own {
+                    _ if has_twin(own) => {
+                        "(this host) loses its registration, unless it is the present session"
+                            .to_owned()
+                    }
+                    Own::Path(other) if self.session.working().contains(&other) => format!(
+                        "(this host, {}) loses its registration, and is registered again",
+                        paths[other]
+                    ),
+                    Own::Unknown => {
+                        "loses its registration, unless it is a working path of this host"
+                            .to_owned()
+                    }
+                    _ if is_dead_path(self.session, entry, own) => {
+                        "(this host, a path that is down) loses its registration".to_owned()
+                    }
+                    Own::Path(_) | Own::Other => {
+                        "(an old session, or another host with this key) loses its registration"
+                            .to_owned()
+                    }
+                };
+                format!("{key} at {} {fate}", view::nexus_words(entry))
+            })
+            .collect();
+        if self.takes() {
+            losses.push(format!(
+                "the reservation passes to {} without a gap, as {}",
+                paths[path],
+                self.kind().words()
+            ));
+        }
+        losses
+    }
+}
+
+/// Registers the actor's key on the other working paths, after a PREEMPT has removed it from them.
+///
+/// Targets differ in which of a host's registrations survive that PREEMPT, so the commands ignore
+/// any existing key.
+pub(super) fn register_other_paths(
+    session: &Session,
+    reading: &Reading,
+    actor: Actor,
+    aptpl: &Aptpl,
+) -> Vec<Step> {
+    let options: RegisterOptions = register::options_for(reading, actor.path, aptpl);
+    if aptpl.can.host_registration || options.all_target_ports {
+        return Vec::new();
+    }
+    // Through the kernel's calls, one path stands for all paths of a map.
+    let is_map = session.disk.paths[actor.path].way == Way::IocPr;
+    let paths = session
+        .working()
+        .filter(|path| is_map || *path != actor.path);
+    let verb = Verb::RegisterIgnoringExisting {
+        new: Some(actor.key),
+        options,
+    };
+    let step = |path| Step {
+        path,
+        verb: verb.clone(),
+    };
+    paths.map(step).collect()
+}
+
+/// Whether this registration is certainly of a path of this host that cannot be used now.
+pub(super) fn is_dead_path(session: &Session, entry: &Registration, own: Own) -> bool {
+    match own {
+        Own::Path(path) => !session.working().contains(&path),
+        // A portal that cannot be reached is not among the paths, but its session has a fixed name.
+        Own::Other => {
+            let first = &session.disk.paths[0];
+            let (Some((ours, _)), Some((theirs, Some(isid)))) = (
+                own::iscsi_port(first.nexus.as_ref()),
+                own::iscsi_port(entry.nexus.as_ref()),
+            ) else {
+                return false;
+            };
+            let mut portals = (0..=u8::MAX).take(PORTALS_MAX);
+            first.way == Way::Iscsi
+                && ours == theirs
+                && portals.any(|portal| verbs_isid(portal).0 == isid)
+        }
+        Own::Unknown => false,
+    }
+}
+
+/// Whether several sessions with this key match the same path. At most one is its present session,
+/// and the disk does not show which.
+pub(super) fn has_twin(session: &Session, reading: &Reading, key: Key, own: Own) -> bool {
+    let Own::Path(path) = own else { return false };
+    let twins = reading.entries().filter(|(entry, other)| {
+        entry.key == key
+            && *other == own
+            && own::may_be_earlier_session(&session.disk.paths[path], entry)
+    });
+    twins.count() > 1
+}
+
+/// Whether a dead path has this key, and only paths of this host have it. Preempting the key then
+/// affects no other host, and needs no consent.
+pub(super) fn is_only_on_own_paths(session: &Session, reading: &Reading, key: Key) -> bool {
+    let with_key = || reading.entries().filter(|(entry, _)| entry.key == key);
+    with_key().any(|(entry, own)| is_dead_path(session, entry, own))
+        && with_key()
+            .all(|(entry, own)| matches!(own, Own::Path(_)) || is_dead_path(session, entry, own))
+}
+
+/// The command that takes this key back from other nexuses.
+pub(super) fn command(disk: &str, key: Key) -> String {
+    format!(
+        "qctl disk pr preempt {} --own-key --key {key}",
+        quoted(disk)
+    )
+}
+
+/// The next steps for a key that is registered only at nexuses which this host cannot use.
+pub(super) fn removal_steps(disk: &str, key: Key) -> String {
+    let name = quoted(disk);
+    format!(
+        "if that nexus is a dead path or an old session of this host:\n\
+         qctl disk pr register {name} --key {key}\n{}\nqctl disk pr unregister {name} --key {key}",
+        command(disk, key)
+    )
+}
+
+/// Refuses `--type` for a PREEMPT that cannot change the type.
+pub(super) fn refuse_type_change(
+    reading: &Reading,
+    key: Key,
+    kind: Option<ReservationType>,
+) -> Result<(), Failure> {
+    let held = reading.state.reservation;
+    match (kind, held) {
+        (Some(kind), Some(held)) if held.key != Some(key) && held.kind != kind => {
+            Err(Failure::usage(
+                format!(
+                    "preempting {key} cannot change the type; in force: {}",
+                    view::reservation_words(Some(&held))
+                ),
+                "--victim holder takes the reservation over with the new type",
+            ))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,136 @@
+//! The report of a verb that ran on several disks.
+
+use super::action::Done;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::output::{self, BAD, GOOD, Report, STRONG, WARN};
+use scsi::iscsi::initiator::Url;
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// What the verb would have printed for one disk alone. It is rendered at once, so that it can
+/// leave the disk's thread.
+#[derive(Clone)]
+pub(super) struct DiskResult {
+    name: String,
+    exit: Exit,
+    /// The outcome and message of a failure.
+    error: Option<(Outcome, String)>,
+    document: Value,
+    text: Vec<u8>,
+}
+
+impl DiskResult {
+    pub(super) fn new(name: &str, result: Result<Done, Failure>) -> Self {
+        let (report, failure, exit) = match &result {
+            Ok((report, exit)) => (Some(&**report), None, *exit),
+            Err(failure) => (failure.report.as_deref(), Some(failure), failure.exit),
+        };
+        let mut text = Vec::new();
+        // Writing to memory cannot fail.
+        drop(report.map(|report| report.text(&mut text)));
+        drop(failure.map(|failure| output::error_text(&mut text, failure)));
+        Self {
+            // A URL that was refused may contain a secret.
+            name: if name.starts_with("iscsi:") {
+                Url::shown(name)
+            } else {
+                name.to_owned()
+            },
+            exit,
+            error: failure.map(|failure| (failure.outcome, failure.message.clone())),
+            document: Value::Object(output::document(report, failure)),
+            text,
+        }
+    }
+
+    fn outcome(&self) -> Option<Outcome> {
+        self.error.as_ref().map(|(outcome, _)| *outcome)
+    }
+}
+
+/// The results for all disks, in the order of the command line.
+pub(super) struct Results {
+    results: Vec<DiskResult>,
+    /// The token, if this is a plan.
+    token: Option<String>,
+}
+
+impl Results {
+    pub(super) const fn new(results: Vec<DiskResult>) -> Self {
+        Self {
+            results,
+            token: None,
+        }
+    }
+
+    pub(super) const fn plan(results: Vec<DiskResult>, token: String) -> Self {
+        Self {
+            results,
+            token: Some(token),
+        }
+    }
+
+    /// The result of the whole command. An unknown outcome on any disk decides its exit code, then
+    /// the first failure, then the first answer "no".
+    pub(super) fn finish(self) -> Result<Done, Failure> {
+        let failed = || self.results.iter().filter(|one| one.error.is_some());
+        let unknown = failed().find(|one| one.outcome() == Some(Outcome::Unknown));
+        let Some(worst) = unknown.or_else(|| failed().next()) else {
+            let mut exits = self.results.iter().map(|one| one.exit);
+            let exit = exits.find(|exit| *exit != Exit::Done);
+            return Ok((Box::new(self), exit.unwrap_or(Exit::Done)));
+        };
+        let changed = (self.results.iter()).any(|one| one.document["outcome"] == "done");
+        let outcome = match unknown {
+            Some(_) => Outcome::Unknown,
+            None if changed => Outcome::Done,
+            None => Outcome::None,
+        };
+        let failure = Failure::new(
+            worst.exit,
+            format!(
+                "{} of {} disks failed",
+                failed().count(),
+                self.results.len()
+            ),
+            "read the error of each above, then repeat the command for those disks",
+        );
+        Err(failure.outcome(outcome).with(self))
+    }
+}
+
+impl Report for Results {
+    fn schema(&self) -> &'static str {
+        "disk-pr-results"
+    }
+
+    fn json(&self) -> Value {
+        let results = self.results.iter().map(
+            |one| json!({ "name": one.name, "code": one.exit.code(), "result": one.document }),
+        );
+        json!({ "token": self.token, "disks": results.collect::<Value>() })
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        for one in &self.results {
+            writeln!(page, "{STRONG}== {}{STRONG:#}", one.name)?;
+            page.write_all(&one.text)?;
+            writeln!(page)?;
+        }
+        let success = self.token.as_ref().map_or("done", |_| "planned");
+        for one in &self.results {
+            let (name, code) = (&one.name, one.exit.code());
+            match &one.error {
+                Some((_, message)) => {
+                    writeln!(page, "{BAD}failed{BAD:#}      {name}: {message} ({code})")?;
+                }
+                None if code == 0 => writeln!(page, "{GOOD}{success:10}{GOOD:#}  {name}")?,
+                None => writeln!(page, "{WARN}no{WARN:#}          {name} ({code})")?,
+            }
+        }
+        match &self.token {
+            Some(token) => writeln!(page, "token       {token}"),
+            None => Ok(()),
+        }
+    }
+}

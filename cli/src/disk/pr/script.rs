@@ -1,0 +1,120 @@
+//! `session`: several verbs on one disk that is opened once. Over iSCSI they share one login.
+
+use super::Verb;
+use super::action::{Action, Login, Runner};
+use crate::Context;
+use crate::disk::session::{DiskArg, Session};
+use crate::exit::{Exit, Failure};
+use crate::interrupt::Interrupts;
+use clap::Parser as _;
+use std::io::{self, BufRead as _, Read as _};
+
+/// The longest line that is read from standard input.
+const LINE_BYTES_MAX: u64 = 64 * 1024;
+
+/// `qctl disk pr session`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Each VERB is a verb of `qctl disk pr` with its options, without the disk. If
+none is given, they are read from standard input, one on each line, and the
+disk stays open until the input ends. The first verb that fails ends the
+session with its exit code. With --json each result is one line.
+
+Use it on iSCSI targets that take each login for a new nexus, such as tgt.
+
+Examples:
+  qctl disk pr session DISK 'register --key 0xa' 'reserve --key 0xa --type we'
+  qctl disk pr session DISK < verbs.txt")]
+pub(super) struct Args {
+    #[command(flatten)]
+    disk: DiskArg,
+    /// A verb and its options, quoted as one argument
+    #[arg(value_name = "VERB")]
+    verbs: Vec<String>,
+}
+
+/// One line of a session.
+#[derive(clap::Parser)]
+#[command(name = "session", no_binary_name = true)]
+struct Line {
+    #[command(subcommand)]
+    verb: Verb<NoDisks>,
+}
+
+/// The lines of a session name no disk.
+#[derive(clap::Args, Debug)]
+struct NoDisks {}
+
+impl Args {
+    /// Runs the verbs in order. Those given as arguments are all parsed before the first one runs.
+    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        let interrupts = Interrupts::catch(context.output.is_json());
+        let actions: Box<dyn Iterator<Item = Result<Option<Action>, Failure>>> =
+            if self.verbs.is_empty() {
+                Box::new(std::iter::from_fn(read_line).map(|line| parse(&line?)))
+            } else {
+                let parsed: Result<Vec<_>, _> = self.verbs.iter().map(|line| parse(line)).collect();
+                Box::new(parsed?.into_iter().map(Ok))
+            };
+        let mut session = Session::open_to_change(&self.disk, context)?;
+        let runner = Runner {
+            global: &context.global,
+            interrupts: &interrupts,
+            login: Login::Shared,
+        };
+        let mut last_answer = Exit::Done;
+        for action in actions {
+            let Some(action) = action? else { continue };
+            let (report, exit) = runner.run(&action, &mut session)?;
+            context.output.event(&*report)?;
+            last_answer = exit;
+            if interrupts.disarm() {
+                return Err(Failure::new(
+                    Exit::Aborted,
+                    "interrupted: the remaining verbs were not run",
+                    "`qctl disk show` prints the present state",
+                ));
+            }
+        }
+        Ok(last_answer)
+    }
+}
+
+fn read_line() -> Option<Result<String, Failure>> {
+    let unreadable = |why: String| {
+        Failure::usage(
+            format!("cannot read a verb from standard input: {why}"),
+            "give one verb on each line",
+        )
+    };
+    let mut line = String::new();
+    let mut input = io::stdin().lock().take(LINE_BYTES_MAX);
+    match input.read_line(&mut line) {
+        Ok(0) => None,
+        Ok(_) if input.limit() == 0 => Some(Err(unreadable("the line is too long".to_owned()))),
+        Ok(_) => Some(Ok(line)),
+        Err(error) => Some(Err(unreadable(error.to_string()))),
+    }
+}
+
+/// Parses one line. Returns `None` for an empty line or a comment.
+fn parse(line: &str) -> Result<Option<Action>, Failure> {
+    let invalid = |why: &str| {
+        Failure::usage(
+            format!("{:?}: {why}", line.trim()),
+            "a line is a verb of `qctl disk pr` and its options, without the disk",
+        )
+    };
+    let words = shlex::split(line).ok_or_else(|| invalid("a quote is not closed"))?;
+    if words.is_empty() {
+        return Ok(None);
+    }
+    match Line::try_parse_from(words) {
+        Ok(line) => Ok(Some(line.verb.split().1)),
+        Err(error) => {
+            let text = error.render().to_string();
+            let first = text.split("\n\n").next().unwrap_or_default();
+            Err(invalid(first.trim_start_matches("error: ")))
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! `unregister`: removes the registrations of all paths of this host, including dead ones.
+
+use super::action::{Operation, Prepared};
+use super::actor::{self, Actor};
+use super::own_key::{self, OwnPreempt};
+use super::register;
+use crate::args::KeyArg;
+use crate::disk::aptpl::AptplArgs;
+use crate::disk::change::{self, Change, Step};
+use crate::disk::condition::Condition;
+use crate::disk::own::{self, Own};
+use crate::disk::session::{Reading, Session};
+use crate::disk::view;
+use crate::exit::{Exit, Failure, Outcome};
+use scsi::reservation::{Key, Registration, Verb};
+
+/// `qctl disk pr unregister`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Every path of this host that is registered is unregistered. A reservation that
+one of them holds is released with it. APTPL stays as it is.
+
+The key is removed from a path that is down by preempting it, if the disk shows
+that only this host has the key. If the key may have been left on such a path,
+or still holds the reservation, the command exits with 36.
+
+Examples:
+  qctl disk pr unregister /dev/sdb
+  qctl disk pr unregister /dev/sdb --key 0x1a2b
+      where the disk does not tell whose key is whose")]
+pub(super) struct Args {
+    /// The key that this host has registered; without it, what the disk tells
+    #[arg(long, value_name = "KEY")]
+    key: Option<KeyArg>,
+    #[command(flatten)]
+    aptpl: AptplArgs,
+}
+
+impl Operation for Args {
+    fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
+        let mut actors = self.actors(session, reading)?;
+        let aptpl = self.aptpl.resolve(session)?;
+        let mut keys: Vec<Key> = actors.iter().map(|actor| actor.key).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let mut steps = Vec::new();
+        for &key in &keys {
+            let first = actors.iter().find(|actor| actor.key == key).copied();
+            if let Some(actor) = first
+                && own_key::is_only_on_own_paths(session, reading, key)
+            {
+                let preempt = OwnPreempt {
+                    session,
+                    reading,
+                    actor,
+                    kind: None,
+                    abort: false,
+                    aptpl,
+                };
+                steps.extend(preempt.preempt_steps());
+                actors.retain(|other| other.key != key || *other == actor);
+            }
+        }
+        steps.extend(actors.iter().map(|&Actor { path, key }| Step {
+            path,
+            verb: Verb::Register {
+                existing: Some(key),
+                new: None,
+                options: register::options_for(reading, path, &aptpl),
+            },
+        }));
+        let expected = Expected {
+            disk: session.name().to_owned(),
+            paths: actors.iter().map(|actor| actor.path).collect(),
+            counts: keys.iter().map(|&key| (key, count(reading, key))).collect(),
+            dead_paths: (reading.entries())
+                .filter(|(entry, own)| {
+                    own_key::is_dead_path(session, entry, *own)
+                        || own_key::has_twin(session, reading, entry.key, *own)
+                })
+                .map(|(entry, _)| view::nexus_words(entry))
+                .collect(),
+            lacks_paths: session.lacks_paths(),
+            names_key: self.key.is_some(),
+        };
+        let change = Change {
+            name: "PR REGISTER (unregister)",
+            steps,
+            expectation: Box::new(move |after| expected.check(after)),
+            spc2: false,
+            remarks: session.disk.remarks.clone(),
+        };
+        Ok(Prepared {
+            aptpl: Some(aptpl),
+            ..change.into()
+        })
+    }
+}
+
+impl Args {
+    /// The working paths to unregister, each with its key.
+    fn actors(&self, session: &Session, reading: &Reading) -> Result<Vec<Actor>, Failure> {
+        let actor = actor::find(session, reading, self.key.as_ref()).map_err(|mut failure| {
+            if failure.exit == Exit::Conflict {
+                failure.next = "nothing is left to take away".to_owned();
+            }
+            failure
+        })?;
+        if self.key.is_some() {
+            let paths = actor::paths_with_key(session, reading, actor);
+            return Ok((paths.into_iter())
+                .map(|path| Actor { path, ..actor })
+                .collect());
+        }
+        let mut actors = Vec::new();
+        for path in session.working() {
+            let key = own::key_of_path(&reading.state, &reading.own, path)
+                .map_err(|_| actor::cannot_tell(session.name()))?;
+            actors.extend(key.map(|key| Actor { path, key }));
+        }
+        Ok(actors)
+    }
+}
+
+fn count(reading: &Reading, key: Key) -> usize {
+    let entries = reading.entries();
+    entries.filter(|(entry, _)| entry.key == key).count()
+}
+
+/// What must be true after the change.
+struct Expected {
+    disk: String,
+    paths: Vec<usize>,
+    /// Each key that is removed, and how many registrations had it.
+    counts: Vec<(Key, usize)>,
+    /// The nexuses of this host that are down, or may be earlier sessions.
+    dead_paths: Vec<String>,
+    lacks_paths: bool,
+    /// The user named one key, so other keys of this host may stay.
+    names_key: bool,
+}
+
+impl Expected {
+    fn check(&self, after: &Condition) -> Result<(), Failure> {
+        let reading = change::read_back_of(after, &self.disk)?;
+        let is_dead = |entry: &Registration| self.dead_paths.contains(&view::nexus_words(entry));
+        let is_sent = |(entry, own)| {
+            matches!(own, Own::Path(path) if self.paths.contains(&path)) && !is_dead(entry)
+        };
+        let is_kept = |&(key, before): &(Key, usize)| before > 0 && count(reading, key) >= before;
+        if reading.entries().any(is_sent) || self.counts.iter().any(is_kept) {
+            let what = "this host is still registered";
+            return Err(change::reads_otherwise(what, &self.disk));
+        }
+        let holder = reading.state.reservation.and_then(|held| held.key);
+        let left = reading.state.registrations.iter().find(|entry| {
+            let is_dead = is_dead(entry);
+            if self.counts.iter().any(|(key, _)| *key == entry.key) {
+                is_dead || self.lacks_paths || holder == Some(entry.key)
+            } else {
+                is_dead && !self.names_key
+            }
+        });
+        let Some(entry) = left else {
+            return Ok(());
+        };
+        let holds = if holder == Some(entry.key) {
+            ", and holds the reservation"
+        } else {
+            ""
+        };
+        let message = format!(
+            "the working paths are unregistered, but {} is still registered at another nexus \
+             ({}){holds}",
+            entry.key,
+            view::nexus_words(entry)
+        );
+        let next = own_key::removal_steps(&self.disk, entry.key);
+        Err(Failure::new(Exit::No, message, next).outcome(Outcome::Done))
+    }
+}

@@ -1,0 +1,74 @@
+//! Keys that `qctl` registers for the length of one command, and the mark of a power-cycle check.
+//!
+//! Their first half identifies them, so that `disk check --cleanup` can remove those of a command
+//! that was killed.
+
+use crate::clock;
+use scsi::reservation::{Key, PersistentState, RegisterOptions, Verb};
+
+/// "QCHE": the key of a running command.
+const RUNNING: u32 = 0x5143_4845;
+/// "QCMK": a mark that was left to be found after a power cycle.
+const MARK: u32 = 0x5143_4d4b;
+
+/// A temporary key that is not registered.
+pub(super) fn fresh(state: &PersistentState) -> Key {
+    make(RUNNING, state)
+}
+
+/// A mark that is not registered.
+pub(super) fn fresh_mark(state: &PersistentState) -> Key {
+    make(MARK, state)
+}
+
+/// Whether it is the key of a running command.
+pub(super) fn is_temporary(key: Key) -> bool {
+    key.get() >> 32 == u64::from(RUNNING)
+}
+
+/// Whether it is a mark.
+pub(super) fn is_mark(key: Key) -> bool {
+    key.get() >> 32 == u64::from(MARK)
+}
+
+fn make(kind: u32, state: &PersistentState) -> Key {
+    // Different in every run that matters: the microsecond of the boot clock, then counted on.
+    let seed = u32::try_from(clock::since_boot().as_micros() & 0xffff_ffff).unwrap_or_default();
+    let mut serial = seed.max(1);
+    loop {
+        let value = u64::from(kind) << 32 | u64::from(serial);
+        match Key::new(value) {
+            Some(key) if !state.has_key(key) => return key,
+            Some(_) | None => serial = serial.wrapping_add(1),
+        }
+    }
+}
+
+/// REGISTER with no other option than APTPL.
+pub(super) fn register(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Verb {
+    Verb::Register {
+        existing,
+        new,
+        options: RegisterOptions {
+            aptpl,
+            ..RegisterOptions::default()
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn temporary_keys_and_marks_differ_from_every_other_key() {
+        let state = PersistentState::default();
+        let (running, mark) = (fresh(&state), fresh_mark(&state));
+        assert!(is_temporary(running) && !is_mark(running));
+        assert!(is_mark(mark) && !is_temporary(mark));
+        for other in [0x5143_4845, 0xa700_0000_0100_0001] {
+            let other = Key::new(other).unwrap();
+            assert!(!is_temporary(other) && !is_mark(other));
+        }
+    }
+}

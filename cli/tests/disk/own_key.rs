@@ -1,0 +1,148 @@
+//! A key at more than one nexus, and the ways to name a victim.
+
+use super::world::World;
+use crate::shown::Shown as _;
+use insta::assert_snapshot;
+
+/// The session `old` holds the disk under the key that `a` has too. `c` is another host.
+fn held_by_an_old_session(behaviour: &str, kind: &str) -> World {
+    World::after(&[
+        &format!("disk pr register emu:q?nexus=old&behaviour={behaviour} --key 0xa"),
+        &format!("disk pr reserve emu:q?nexus=old --type {kind} --key 0xa"),
+        "disk pr register emu:q?nexus=c --key 0xc",
+        "disk pr register emu:q?nexus=a --key 0xa",
+    ])
+}
+
+#[test]
+fn a_host_takes_its_key_back_from_an_old_session() {
+    for verb in [
+        "repair --own-key",
+        "preempt --own-key",
+        "preempt --own-key --victim 0xa",
+        "preempt --own-key --victim nexus:old",
+        "preempt --own-key --victim holder",
+    ] {
+        let world = held_by_an_old_session("standard", "we-ro");
+        assert_eq!(world.code(&format!("disk pr {verb} emu:q?nexus=a")), 107);
+        world.does(&format!("{verb} emu:q?nexus=a --yes"));
+        assert_eq!(world.state("q"), "we-ro: a=0xa* c=0xc", "{verb}");
+    }
+}
+
+#[test]
+fn without_the_option_the_old_session_keeps_the_key() {
+    let world = held_by_an_old_session("standard", "we-ro");
+    let before = world.state("q");
+    world.does("repair emu:q?nexus=a --yes");
+    assert_eq!(
+        world.code("disk pr preempt emu:q?nexus=a --victim holder --yes"),
+        107
+    );
+    assert_eq!(world.state("q"), before);
+}
+
+#[test]
+fn the_plan_lists_every_nexus_that_loses_the_key() {
+    let world = held_by_an_old_session("standard", "we-ro");
+    world.does("register emu:q?nexus=older --key 0xa");
+    let plan = world.does("repair emu:q?nexus=a --own-key --dry-run");
+    assert_snapshot!(format!("{:#}", plan["losses"]), @r#"
+    [
+      "0xa at iqn.2026-01.invalid.emulated:old,i,0x800000000001>1 (an old session, or another host with this key) loses its registration",
+      "0xa at iqn.2026-01.invalid.emulated:older,i,0x800000000001>1 (an old session, or another host with this key) loses its registration",
+      "the reservation passes to emu:q?nexus=a without a gap, as Write Exclusive, Registrants Only"
+    ]
+    "#);
+}
+
+#[test]
+fn the_holder_changes_the_type_with_one_command() {
+    let world = World::after(&[
+        "disk pr register emu:q?nexus=a --key 0xa",
+        "disk pr reserve emu:q?nexus=a --type we",
+    ]);
+    let change = world.does("preempt emu:q?nexus=a --own-key --type ea-ro --yes");
+    assert_eq!(change["commands"].as_array().unwrap().len(), 1);
+    assert_eq!(world.state("q"), "ea-ro: a=0xa*");
+}
+
+/// A plain PREEMPT would unregister both nexuses, and so end the reservation.
+#[test]
+fn an_all_registrants_reservation_outlives_the_removal_of_an_old_session() {
+    for behaviour in ["standard", "lio"] {
+        let world = held_by_an_old_session(behaviour, "we-ar");
+        world.does("unregister emu:q?nexus=c");
+        world.does("repair emu:q?nexus=a --own-key --yes");
+        assert_eq!(world.state("q"), "we-ar: a=0xa*", "{behaviour}");
+    }
+}
+
+#[test]
+fn a_failed_preempt_leaves_no_temporary_key() {
+    let world = held_by_an_old_session("standard", "we-ar");
+    let before = world.state("q");
+    let mut repair = world.qctl("disk pr repair emu:q?nexus=a --own-key --yes");
+    let output = repair.args(["--fault", "PREEMPT: sense 05/24/00"]).output();
+    assert_eq!(output.unwrap().status.code(), Some(5));
+    assert_eq!(world.state("q"), before);
+}
+
+#[test]
+fn a_reservation_that_stays_with_another_nexus_ends_with_36() {
+    for behaviour in ["standard", "tgt"] {
+        let world = held_by_an_old_session(behaviour, "we-ro");
+        for verb in ["release", "unregister"] {
+            let (document, code) =
+                world.document(&format!("disk pr {verb} emu:q?nexus=a --key 0xa"));
+            assert_eq!(code, 36, "{behaviour}: {document:#}");
+            assert!(document["error"]["next"].to_string().contains("--own-key"));
+        }
+        world.does("register emu:q?nexus=a --key 0xa");
+        world.does("preempt emu:q?nexus=a --own-key --key 0xa --no-abort --yes");
+        world.does("unregister emu:q?nexus=a --key 0xa");
+        assert_eq!(world.code("disk pr holder emu:q?nexus=a"), 36);
+    }
+}
+
+#[test]
+fn the_holder_is_preempted_without_naming_its_key() {
+    let world = held_by_an_old_session("standard", "we-ro");
+    assert_eq!(
+        world.code("disk pr preempt emu:q?nexus=c --victim 0x0 --yes"),
+        1
+    );
+    world.does("preempt emu:q?nexus=c --victim holder --yes");
+    assert_eq!(world.state("q"), "we-ro: c=0xc*");
+    world.does("release emu:q?nexus=c");
+    assert_eq!(
+        world.code("disk pr preempt emu:q?nexus=c --victim holder --yes"),
+        105
+    );
+}
+
+#[test]
+fn key_zero_takes_over_an_all_registrants_reservation() {
+    for victim in ["0x0", "holder"] {
+        let world = held_by_an_old_session("standard", "we-ar");
+        let plan = world.does("preempt emu:q?nexus=c --victim 0xa --type we --dry-run");
+        assert!(plan["remarks"].to_string().contains("has no effect"));
+        world.does(&format!(
+            "preempt emu:q?nexus=c --victim {victim} --type we --yes"
+        ));
+        assert_eq!(world.state("q"), "we: c=0xc*");
+    }
+}
+
+#[test]
+fn the_old_key_is_named_where_the_disk_does_not_report_it() {
+    let world = World::after(&["disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa"]);
+    let line = "disk pr register emu:q?nexus=a --key 0xb --replace";
+    assert!(world.run(line).contains("--old-key"));
+    assert_eq!(world.code(&format!("{line} --old-key 0xf")), 24);
+    assert_eq!(world.code(&format!("{line} --old-key 0xa")), 0);
+    assert_eq!(
+        world.does("keys emu:q?nexus=a")["keys"],
+        serde_json::json!(["0xb"])
+    );
+}

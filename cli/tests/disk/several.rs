@@ -1,0 +1,154 @@
+//! Several disks in one command, stale reservations, and several verbs in one session.
+
+use super::world::World;
+use crate::schema::hold_to_schema;
+use crate::shown::Shown as _;
+use insta::assert_snapshot;
+use serde_json::Value;
+use std::io::Write as _;
+use std::process::Stdio;
+
+const OLD: &str = "emu:p?nexus=old emu:q?nexus=old";
+const NEW: &str = "emu:p?nexus=a emu:q?nexus=a";
+
+/// Two disks that a host which is gone has left reserved.
+fn stale() -> World {
+    World::after(&[
+        &format!("disk pr register {OLD} --key 0xd --aptpl"),
+        &format!("disk pr reserve {OLD} --type we-ro"),
+    ])
+}
+
+/// The exit code of each disk. Each disk's document must meet its own schema.
+fn codes(document: &Value) -> Vec<u64> {
+    let disks = document["disks"].as_array().unwrap().iter();
+    let disks = disks.inspect(|disk| hold_to_schema(&disk["result"]));
+    disks.map(|disk| disk["code"].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn a_host_that_is_not_registered_clears_a_stale_reservation() {
+    let world = stale();
+    assert_eq!(world.code("disk pr clear emu:q?nexus=a --yes"), 24);
+    let line = "clear emu:q?nexus=a --unregistered --wait 10ms";
+    let token = world.token(&format!("disk pr {line}"));
+    assert_eq!(world.state("q"), "we-ro: old=0xd*");
+    world.does(&format!("{line} --yes --if {token}"));
+    assert_eq!(world.state("q"), "none:");
+    let again = world.does(&format!("{line} --yes"));
+    assert_eq!(again["commands"].as_array().unwrap().len(), 0);
+}
+
+#[test]
+fn a_failed_clear_leaves_no_temporary_key() {
+    let world = stale();
+    let mut clear = world.qctl("disk pr clear emu:q?nexus=a --unregistered --wait 10ms --yes");
+    let output = clear.args(["--fault", "CLEAR: sense 05/24/00"]).output();
+    assert_eq!(output.unwrap().status.code(), Some(5));
+    assert_eq!(world.state("q"), "we-ro: old=0xd*");
+    assert!(world.has_aptpl("q"));
+}
+
+#[test]
+fn the_holder_itself_cannot_call_its_reservation_stale() {
+    let world = stale();
+    assert_eq!(
+        world.code("disk pr clear emu:q?nexus=old --unregistered --yes"),
+        107
+    );
+    assert_eq!(world.state("q"), "we-ro: old=0xd*");
+}
+
+#[test]
+fn one_plan_and_one_token_cover_all_disks() {
+    let world = stale();
+    let line = format!("disk pr clear {NEW} --unregistered --wait 10ms");
+    let outdated = world.token(&line);
+    world.does("register emu:q?nexus=b --key 0xb");
+    assert_eq!(world.code(&format!("{line} --yes --if {outdated}")), 107);
+    assert_eq!(world.state("p"), "we-ro: old=0xd*", "no disk is changed");
+
+    let (plan, code) = world.document(&format!("{line} --dry-run"));
+    assert_eq!((codes(&plan), code), (vec![0, 0], 0));
+    let token = plan["token"].as_str().unwrap();
+    let (done, code) = world.document(&format!("{line} --yes --if {token}"));
+    assert_eq!((codes(&done), code), (vec![0, 0], 0));
+    assert_eq!([world.state("p"), world.state("q")], ["none:", "none:"]);
+}
+
+#[test]
+fn each_disk_has_its_own_outcome() {
+    let world = stale();
+    world.does("register emu:q?nexus=a --key 0xa");
+    let (document, code) = world.document(&format!("disk pr preempt {NEW} --victim holder --yes"));
+    assert_eq!((codes(&document), code), (vec![24, 0], 24));
+    assert_eq!(document["error"]["outcome"], "done");
+    assert_eq!(world.state("q"), "we-ro: a=0xa*");
+
+    world.does("release emu:q?nexus=a");
+    assert_snapshot!(world.run(&format!("disk pr holder {NEW}")), @r"
+    == emu:p?nexus=a
+    Write Exclusive, Registrants Only (we-ro), held by 0xd
+
+    == emu:q?nexus=a
+    none
+
+    done        emu:p?nexus=a
+    no          emu:q?nexus=a (36)
+    [36]
+    ");
+}
+
+#[test]
+fn one_disk_under_two_names_is_refused() {
+    let world = stale();
+    for disks in ["emu:q?nexus=a emu:q?nexus=a", "emu:q?nexus=a emu:q?nexus=b"] {
+        assert_eq!(
+            world.code(&format!("disk pr clear {disks} --unregistered --yes")),
+            1
+        );
+    }
+}
+
+#[test]
+fn the_list_shows_who_holds_each_disk() {
+    let world = stale();
+    world.does("release emu:q?nexus=old");
+    let line = format!("disk list --reservations emu:gone?nexus=a {NEW}");
+    let (document, code) = world.document(&line);
+    assert_eq!(code, 105);
+    assert_eq!(document["disks"][1]["state"]["reservation"]["key"], "0xd");
+    let text = world.run(&line);
+    for row in [
+        "naa.WWID  we-ro held by 0xd at iqn.2026-01.invalid.emulated:old,i,0x800000000001>1, 1 reg",
+        "naa.WWID  not reserved, 1 registration\n",
+        "error: 1 of 3 disks could not be read",
+    ] {
+        assert!(text.contains(row), "{row}: {text}");
+    }
+}
+
+#[test]
+fn a_session_runs_verbs_until_one_fails() {
+    let world = World::new();
+    let mut session = world.qctl("--json disk pr session emu:q?nexus=a");
+    let session = session.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = session.spawn().unwrap();
+    let verbs = "# a comment\nregister --key 0xa\n\nreserve --type we\nclear\nunregister\n";
+    let mut input = child.stdin.take().unwrap();
+    input.write_all(verbs.as_bytes()).unwrap();
+    drop(input);
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(107), "clear still needs --yes");
+    let documents = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    let documents = documents.map(Result::unwrap).inspect(hold_to_schema);
+    assert_eq!(documents.count(), 3);
+    assert_eq!(world.state("q"), "we: a=0xa*");
+
+    let mut session = world.qctl("disk pr session emu:q?nexus=a release");
+    assert_eq!(
+        session.arg("reserve").output().unwrap().status.code(),
+        Some(1)
+    );
+    assert_eq!(world.state("q"), "we: a=0xa*", "arguments are parsed first");
+}

@@ -1,0 +1,97 @@
+//! `check --with`: the second side is another process, started by a stand-in for ssh.
+
+use super::world::World;
+use crate::shown::Shown as _;
+use serde_json::Value;
+
+const CHECK: &str = "--json disk check emu:q?nexus=a --destructive --with b";
+
+impl World {
+    /// Runs the check. `agent` is the shell command for the other host, where `$0` is `qctl`.
+    fn check_with(&self, agent: &str, options: &str) -> (Value, i32) {
+        let qctl = env!("CARGO_BIN_EXE_qctl");
+        let ssh = format!("sh -c 'echo Welcome; {agent}' '{qctl}'");
+        let mut check = self.qctl(&format!("{CHECK} {options}"));
+        let output = check.env("QCTL_SSH_COMMAND", ssh).output().unwrap();
+        let document = serde_json::from_slice(&output.stdout).unwrap();
+        crate::schema::hold_to_schema(&document);
+        (document, output.status.code().unwrap())
+    }
+}
+
+const AGENT: &str = r#""$0" disk check-agent"#;
+
+fn answer<'a>(document: &'a Value, name: &str) -> &'a Value {
+    let mut points = document["points"].as_array().unwrap().iter();
+    &points.find(|point| point["name"] == name).unwrap()["answer"]
+}
+
+#[test]
+fn two_hosts_prove_every_rule_in_one_run() {
+    let world = World::new();
+    let (document, _) = world.check_with(AGENT, "--second emu:q?nexus=b");
+    let points = document["points"].as_array().unwrap().iter();
+    for point in points.filter(|point| point["name"] != "fast-enough") {
+        assert_eq!(point["answer"], "passed", "{point}");
+    }
+    let validation = &document["validation"];
+    let writes = validation["writes"].as_array().unwrap().iter();
+    let results: Vec<&Value> = writes.map(|write| &write["result"]).collect();
+    assert_eq!(results, ["written", "refused"].repeat(3));
+    assert_eq!(validation["takeovers"].as_array().unwrap().len(), 2);
+    assert_eq!(document["types_tried"], serde_json::json!(["we", "we-ro"]));
+    assert_eq!(world.state("q"), "none:");
+    assert!(!world.has_aptpl("q"), "APTPL is as before");
+}
+
+#[test]
+fn a_write_that_gets_through_makes_the_disk_unfit() {
+    let world = World::new();
+    let agent = format!(r#"{AGENT} --fault "WRITE: lie""#);
+    let (document, code) = world.check_with(&agent, "--second emu:q?nexus=b");
+    assert_eq!(
+        (answer(&document, "paths-refused"), code),
+        (&"failed".into(), 36)
+    );
+    assert_eq!(world.state("q"), "none:");
+}
+
+#[test]
+fn a_clone_with_the_same_wwid_is_found_out_before_any_write() {
+    let world = World::with_disk();
+    for file in std::fs::read_dir(world.directory()).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap();
+        let bytes = std::fs::read(world.directory().join(&name)).unwrap();
+        world.write(&name.replacen('q', "clone", 1), &bytes);
+    }
+    let (document, code) = world.check_with(AGENT, "--second emu:clone?nexus=b");
+    assert_eq!(
+        (answer(&document, "same-disk"), code),
+        (&"failed".into(), 36)
+    );
+    assert_eq!(document["validation"]["writes"], serde_json::json!([]));
+    assert_eq!(answer(&document, "stranger-refused"), "not-proven");
+}
+
+#[test]
+fn a_second_side_that_cannot_take_part_is_an_error_and_no_verdict() {
+    let world = World::after(&["disk pr register emu:other?nexus=b --key 0xb"]);
+    let one_line_at_a_time = r#"for i in 1 2 3; do read -r line; echo "$line"; done"#;
+    let cut_off = format!("{one_line_at_a_time} | {AGENT}");
+    for (agent, options, code, reason) in [
+        ("exit 127", "", 35, "cannot run the second side"),
+        (
+            AGENT,
+            "--second emu:other?nexus=b",
+            105,
+            "not the same disk",
+        ),
+        (AGENT, "", 1, "the same initiator"),
+        (&cut_off, "--second emu:q?nexus=b", 35, "was lost"),
+    ] {
+        let (document, exit) = world.check_with(agent, options);
+        assert_eq!(exit, code, "{document:#}");
+        assert!(document["error"]["message"].to_string().contains(reason));
+        assert_eq!(world.state("q"), "none:", "{reason}");
+    }
+}
