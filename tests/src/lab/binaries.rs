@@ -2,6 +2,7 @@
 //!
 //! A guest has the C library of Debian 12. Where the host's is no newer, the guests run what the workspace's own release
 //! build makes, and nothing is compiled twice. Elsewhere the programs are built once more, static.
+//! A debug build of the lab gives the guests debug programs.
 
 use crate::paths::Paths;
 use anyhow::{Context as _, Result, ensure};
@@ -10,6 +11,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const TARGET: &str = "x86_64-unknown-linux-gnu";
+
+/// The programs are built with the same profile as the lab, so that they share its dependencies.
+const PROFILE: &str = if cfg!(debug_assertions) {
+    "debug"
+} else {
+    "release"
+};
 
 /// The version of the C library in a guest.
 const GUEST_LIBC: (u32, u32) = (2, 36);
@@ -33,7 +41,8 @@ pub(crate) fn build(paths: &Paths) -> Result<Vec<(PathBuf, String)>> {
     let mut command = Command::new(cargo);
     command
         .current_dir(&paths.workspace)
-        .args(["build", "--quiet", "--release"])
+        .args(["build", "--quiet"])
+        .args((PROFILE == "release").then_some("--release"))
         .args(PROGRAMS.iter().flat_map(|(kind, name)| [kind, name]));
     // `cargo lab` has told this process which package it is of. Build scripts that look at that would build half of the workspace anew.
     let of_this_package = |name: &OsString| {
@@ -54,9 +63,9 @@ pub(crate) fn build(paths: &Paths) -> Result<Vec<(PathBuf, String)>> {
     let status = command.status().context("run cargo")?;
     ensure!(status.success(), "the programs for the guests do not build");
     let built = if is_static {
-        paths.build().join(TARGET).join("release")
+        paths.build().join(TARGET).join(PROFILE)
     } else {
-        paths.release()
+        paths.workspace_build(PROFILE)
     };
     std::fs::create_dir_all(paths.programs())?;
     let programs = PROGRAMS.iter().map(|(kind, name)| {

@@ -75,9 +75,9 @@ impl Paths {
         self.lab.join("build")
     }
 
-    /// The workspace's own release build.
-    pub(crate) fn release(&self) -> PathBuf {
-        self.lab.with_file_name("release")
+    /// The workspace's own build with this profile.
+    pub(crate) fn workspace_build(&self, profile: &str) -> PathBuf {
+        self.lab.with_file_name(profile)
     }
 
     pub(crate) fn programs(&self) -> PathBuf {

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The packages: for what they are there, or whose libraries.
-const PACKAGES: [&str; 39] = [
+const PACKAGES: [&str; 42] = [
     "busybox-static",
     "sg3-utils",
     "libsgutils2-1.46-2",
@@ -43,6 +43,9 @@ const PACKAGES: [&str; 39] = [
     "libss2",
     "ntfs-3g",
     "libntfs-3g89",
+    "multipath-tools",
+    "libaio1",
+    "liburcu8",
     "nvme-cli",
     "libnvme1",
     "libjson-c5",
@@ -60,7 +63,7 @@ const PACKAGES: [&str; 39] = [
 const MORE_LIBRARIES: [&str; 2] = ["libstdc++6", "libgcc-s1"];
 
 /// Programs that every guest has.
-const PROGRAMS: [&str; 20] = [
+const PROGRAMS: [&str; 21] = [
     "sg_persist",
     "sg_raw",
     "sg_reset",
@@ -81,9 +84,13 @@ const PROGRAMS: [&str; 20] = [
     "ntfsfix",
     "dmsetup",
     "nvme",
+    "mpathpersist",
 ];
 
-const LIBRARY_FOLDERS: [&str; 2] = ["lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu"];
+/// Libraries that mpathpersist loads while it runs, below `/lib`.
+const PLUGINS: [&str; 2] = ["multipath/libchecktur.so", "multipath/libprioconst.so"];
+
+const LIBRARY_FOLDERS: [&str; 3] = ["lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu", "lib"];
 const PROGRAM_FOLDERS: [&str; 4] = ["usr/bin", "usr/sbin", "bin", "sbin"];
 
 /// The unpacked userland.
@@ -116,6 +123,12 @@ impl Tools {
             let program = self.program(name)?;
             self.add_libraries(&program, &mut files)?;
             files.insert(format!("usr/bin/{name}"), program);
+        }
+        for name in PLUGINS {
+            let plugin = self
+                .library(name)
+                .with_context(|| format!("no package has {name}"))?;
+            files.insert(format!("lib/{name}"), plugin);
         }
         Ok(files)
     }
