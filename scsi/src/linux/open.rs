@@ -40,7 +40,7 @@ pub fn open(name: &str, options: &Options<'_>, roots: &Roots) -> Result<Disk, Op
 
 /// Like [`open`], but leaves [`Disk::usages`] empty.
 ///
-/// Finding the uses of a disk takes a pass over all block devices. This function is for callers that
+/// Finding the uses of a disk takes a pass over all block devices. This is for callers that
 /// read from many disks, and have their uses from [`super::list()`] or do not need them.
 ///
 /// # Errors
