@@ -97,7 +97,7 @@ impl App {
     /// [`AppError`].
     pub fn from_environment() -> Result<Self, AppError> {
         let group = env::var("QCTL_GROUP").map_err(|_unset| AppError::NoGroup)?;
-        let played = env::var_os("QCTL_HOST_FILES").map(|folder| Path::new(&folder).join("run"));
+        let played = crate::host::host_files().map(|folder| folder.join("run"));
         Self::of_group(&played.unwrap_or_else(|| "/run/qctl".into()), &group)
     }
 

@@ -292,14 +292,14 @@ fn leave_dead_paths_out(disk: &mut Disk) {
 /// Where the state and the locks are. Two hosts can be played on one only where a nexus is not the host's: on
 /// an emulated disk, and in an iSCSI session over the loopback, whose initiator name each player has for itself.
 fn host_files(args: &Args, disk: &Disk) -> Result<(PathBuf, PathBuf), Failure> {
-    let Some(dir) = &args.host_files else {
+    let Some(dir) = args.host_files.clone().or_else(quorum::host::host_files) else {
         return Ok((state_dir(), runtime_dir()));
     };
     if !disk.paths.iter().all(is_played) {
         return Err(Failure::usage(
-            "--host-files is for disks that are emulated on this host: a lock elsewhere would not keep a second \
-             arbiter off",
-            "leave it out",
+            "--host-files is for disks that are emulated on this host, and so is QCTL_HOST_FILES: \
+             a lock elsewhere would not keep a second arbiter off",
+            "leave out the option, and unset the variable",
         ));
     }
     Ok((dir.join("state"), dir.join("run")))

@@ -331,6 +331,8 @@ fn spawn(host: &Host) -> io::Result<Child> {
     command.arg("serve");
     if let Some(folder) = &host.host_files {
         command.arg("--host-files").arg(folder);
+        // The monitor and its resources learn of the folder from the environment.
+        command.env("QCTL_HOST_FILES", folder);
     }
     command
         .current_dir("/")

@@ -29,12 +29,14 @@ impl Host {
     /// Where the arbiters of this host have their locks.
     pub(super) fn runtime_dir(&self) -> PathBuf {
         let played = self.host_files.as_ref().map(|folder| folder.join("run"));
-        played.unwrap_or_else(quorum::arbiter::runtime_dir)
+        played.unwrap_or_else(quorum::host::confined_runtime_dir)
     }
 
     fn service(&self) -> Places {
-        let folder = self.host_files.as_deref();
-        folder.map_or_else(Places::of_host, Places::under)
+        let folder = self.host_files.clone().or_else(quorum::host::host_files);
+        folder
+            .as_deref()
+            .map_or_else(Places::of_host, Places::under)
     }
 }
 

@@ -6,7 +6,7 @@
 //! Invariant: a turn is over when its process is, however it ends.
 
 use crate::exit::{Exit, Failure};
-use quorum::arbiter::runtime_dir;
+use quorum::host::confined_runtime_dir;
 use std::fs::{File, TryLockError, create_dir_all};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ pub(super) fn take_if_needed(disk: &str, patience: Duration) -> Result<Option<Tu
     if !is_needed(disk) {
         return Ok(None);
     }
-    let path = runtime_dir().join(FILE);
+    let path = confined_runtime_dir().join(FILE);
     take(&path, patience).map(Some)
 }
 

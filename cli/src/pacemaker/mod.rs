@@ -24,8 +24,9 @@ mod quorum_disk;
 
 use crate::Context;
 use crate::exit::{Exit, Failure};
+use quorum::host::confined_runtime_dir as runtime_dir;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// `qctl pacemaker`.
 #[derive(clap::Args, Debug)]
@@ -79,14 +80,6 @@ pub(crate) fn of_link(mut arguments: Vec<OsString>) -> Vec<OsString> {
     };
     arguments.splice(1..1, ["pacemaker".into(), verb.into()]);
     arguments
-}
-
-/// Where the agents of this host keep what is gone with a boot.
-fn runtime_dir() -> PathBuf {
-    // A host that is played has folders of its own.
-    let played =
-        std::env::var_os("QCTL_HOST_FILES").map(|folder| PathBuf::from(folder).join("run"));
-    played.unwrap_or_else(quorum::arbiter::runtime_dir)
 }
 
 /// This node's name, as uname(1) prints it: what Pacemaker calls it unless it was told otherwise.

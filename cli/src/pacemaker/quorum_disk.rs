@@ -176,9 +176,6 @@ impl Resource {
                 command.arg(format!("{option}={value}"));
             }
         }
-        if let Some(folder) = std::env::var_os("QCTL_HOST_FILES") {
-            command.arg("--host-files").arg(folder);
-        }
         let child = command
             .arg(&self.disk)
             .current_dir("/")

@@ -1,12 +1,12 @@
 //! What the arbiters of a host tell others: where their events go, metrics, which disks they hold, and to whom one goes.
 
 use super::world::{Running, World, until};
-use crate::lateness::in_time;
+use crate::lateness::{in_time, times};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 impl World {
     /// `qctl disk VERB` on this host.
@@ -146,5 +146,27 @@ fn a_host_says_which_disks_it_holds_and_hands_one_over_to_the_node_that_is_named
         next.until("owner");
         let (ended, rest) = owner.end();
         assert_eq!(ended, Some(128 + 15), "{rest}");
+    });
+}
+
+#[test]
+fn the_host_files_variable_confines_an_arbiter() {
+    in_time(|| {
+        let world = World::new();
+        let qctl = |arguments: &[&str]| {
+            let mut qctl = Command::new(env!("CARGO_BIN_EXE_qctl"));
+            qctl.arg("--json")
+                .args(arguments)
+                .env("QCTL_HOST_FILES", world.file("host"))
+                .stdout(Stdio::piped());
+            qctl
+        };
+        let mut arbitrate = qctl(&["arbitrate", "--node=1", &world.disk(1)]);
+        arbitrate.args(times(&[]));
+        let mut owner = Running::of(arbitrate);
+        owner.until("owner");
+        assert!(world.file("host/state").is_dir() && world.file("host/run").is_dir());
+        let held = document(&qctl(&["disk", "held"]).output().unwrap());
+        assert_eq!(held["disks"][0]["pid"], owner.process.id());
     });
 }

@@ -102,4 +102,13 @@ fn an_agent_runs_in_a_group() {
     assert!(file.exists());
     run(&["resource", "remove", "web.dummy"]).done();
     until("it to stop", || (!file.exists()).then_some(()));
+
+    // Without the parameter, the agent keeps its state in the folder of the simulated host.
+    run(&add).done();
+    until_state(&world, "web.dummy", "online");
+    assert!(
+        world
+            .file("a/run/resource-agents/Dummy-web.dummy.state")
+            .exists()
+    );
 }

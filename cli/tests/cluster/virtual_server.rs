@@ -21,6 +21,7 @@ fn has_address() -> bool {
 #[test]
 fn an_address_moves_with_its_group() {
     inside("virtual_server::an_address_moves_with_its_group", || {
+        shell("mount -t tmpfs tmpfs /run");
         make_network();
         let world = World::cluster(&["a", "b"]);
         let run = |args: &[&str]| world.run("a", args);
@@ -53,6 +54,7 @@ fn an_address_moves_with_its_group() {
         run(&["group", "stop", "web"]).done();
         assert!(!has_address());
         assert_eq!(std::fs::read_to_string(&notes).unwrap(), "a\nb\nb\n");
+        assert_eq!(shell("ls -A /run"), "", "written outside QCTL_HOST_FILES");
     });
 }
 

@@ -28,5 +28,5 @@ pub(crate) mod watchdog;
 #[doc(hidden)]
 pub use crate::arbiter::make_thread_urgent;
 pub use clock::now;
-pub use places::{runtime_dir, state_dir};
+pub use places::{confined_runtime_dir, host_files, runtime_dir, state_dir};
 pub use watchdog::{WatchdogError, WatchdogOptions};

@@ -29,6 +29,24 @@ pub fn runtime_dir() -> PathBuf {
     runtime_dir_of(reaches_disks(), &|name| std::env::var_os(name))
 }
 
+/// The variable that confines a program to the folder of a simulated host.
+pub(crate) const HOST_FILES: &str = "QCTL_HOST_FILES";
+
+/// The folder that `QCTL_HOST_FILES` names. It replaces this host's configuration, state and
+/// runtime folders, so that one machine can simulate several hosts.
+#[must_use]
+pub fn host_files() -> Option<PathBuf> {
+    let folder = std::env::var_os(HOST_FILES)?;
+    (!folder.is_empty()).then(|| folder.into())
+}
+
+/// The folder `run` in [`host_files`], or else [`runtime_dir`]. Not for the lock of an arbiter on
+/// a real disk, which must not depend on the environment.
+#[must_use]
+pub fn confined_runtime_dir() -> PathBuf {
+    host_files().map_or_else(runtime_dir, |folder| folder.join("run"))
+}
+
 fn reaches_disks() -> bool {
     nix::unistd::geteuid().is_root()
         || has_capability(CAP_SYS_RAWIO)

@@ -91,6 +91,9 @@ impl Errand {
             .env("QCTL_RESOURCE", &place.resource)
             .current_dir("/")
             .process_group(0);
+        if let Some(folder) = crate::host::host_files() {
+            command.env(crate::host::places::HOST_FILES, folder);
+        }
         unblock_signals(&mut command);
         Self {
             command,

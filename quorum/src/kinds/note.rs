@@ -7,7 +7,7 @@
 //! The notes stand beside the locks of this host, and a reboot takes them away with what they tell of.
 
 use super::{Outcome, Place, Trouble};
-use crate::host::runtime_dir;
+use crate::host::confined_runtime_dir;
 use std::fs::{File, create_dir_all, read_dir, read_to_string, remove_file, rename, write};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -173,7 +173,7 @@ pub(super) fn group(place: &Place) -> String {
 }
 
 fn folder_of(folder: &str) -> PathBuf {
-    runtime_dir().join(Path::new(folder))
+    confined_runtime_dir().join(Path::new(folder))
 }
 
 #[cfg(test)]

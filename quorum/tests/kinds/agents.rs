@@ -216,7 +216,12 @@ fn agents_run_as_they_are() {
         return test_support::skip("it needs the package resource-agents");
     }
     inside(test, || {
+        let setgroups = std::fs::read_to_string("/proc/self/setgroups").unwrap();
         for agent in QUICK {
+            if agent.name == "anything" && setgroups.trim() == "deny" {
+                test_support::skip("the agent `anything` calls su, which needs root");
+                continue;
+            }
             run(agent).unwrap_or_else(|why| panic!("{}: {why}", agent.name));
         }
     });

@@ -19,7 +19,8 @@ pub(super) struct QuorumDisk {
 impl QuorumDisk {
     /// Each command may take so long.
     pub(super) fn find(bound: Duration) -> Result<Self, Trouble> {
-        let name = Places::of_host()
+        let name = crate::host::host_files()
+            .map_or_else(Places::of_host, |folder| Places::under(&folder))
             .quorum_disk()
             .map_err(|error| Trouble(format!("which is the quorum disk? {error}")))?;
         let name = name.ok_or_else(|| Trouble("this machine belongs to no cluster".to_owned()))?;

@@ -190,7 +190,7 @@ impl Agent {
         environment: &[(&str, &str)],
         say: &mut dyn FnMut(&str),
     ) -> Result<Answer, Trouble> {
-        make_notes_folder();
+        let notes = make_notes_folder();
         let advised = self.description()?.times.get(action).copied();
         let own = self.own.times.get(action).copied();
         let within = own.or(advised).unwrap_or(TIME);
@@ -200,6 +200,7 @@ impl Agent {
         let command = errand.command();
         command
             .arg(action)
+            .env("HA_RSCTMP", notes)
             .env("OCF_RESOURCE_INSTANCE", instance)
             .env("OCF_RESKEY_crm_feature_set", FEATURE_SET)
             .env("OCF_RESKEY_CRM_meta_name", action)
@@ -312,12 +313,16 @@ fn reason(errors: &str) -> Option<String> {
     found.or_else(|| last_line(errors)).map(str::to_owned)
 }
 
-/// On a host that systemd has not started it is missing, and no agent makes it.
-fn make_notes_folder() {
-    // An agent that needs it says so itself.
-    if fs::create_dir(NOTES).is_ok() {
-        let _as_it_is = fs::set_permissions(NOTES, Permissions::from_mode(0o1755));
+/// The folder for the state of agents. It is missing on a host that systemd has not started, and
+/// no agent creates it.
+fn make_notes_folder() -> PathBuf {
+    let confined = crate::host::host_files().map(|folder| folder.join("run/resource-agents"));
+    let folder = confined.unwrap_or_else(|| NOTES.into());
+    // If this fails, an agent that needs the folder reports it.
+    if fs::create_dir(&folder).is_ok() {
+        let _as_it_is = fs::set_permissions(&folder, Permissions::from_mode(0o1755));
     }
+    folder
 }
 
 impl OwnParameters {

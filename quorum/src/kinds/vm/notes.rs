@@ -1,6 +1,6 @@
 //! What the workers of one guest share on this host. A reboot removes the notes together with the guest.
 
-use crate::host::runtime_dir;
+use crate::host::confined_runtime_dir;
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::ids::Position;
 use quorum_core::migration::Verdict;
@@ -51,7 +51,7 @@ impl Notes {
     }
 
     fn path(&self, what: &str) -> PathBuf {
-        runtime_dir().join(format!("guests/{}.{what}", self.guest))
+        confined_runtime_dir().join(format!("guests/{}.{what}", self.guest))
     }
 
     fn with<T>(
