@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use test_support::assert_safe;
 
 impl World {
     /// The files in which this host keeps its serials.
@@ -107,7 +108,7 @@ fn a_serial_file_that_is_restored_from_a_backup_or_lost_never_makes_an_old_key_a
             .iter()
             .map(Value::to_string)
             .collect();
-        assert_eq!(keys.len(), 4, "{keys:?}");
+        assert_safe!(keys.len() == 4, "a key was used twice: {keys:?}");
     });
 }
 
@@ -117,9 +118,9 @@ fn a_target_that_says_good_and_does_nothing_gives_no_win() {
         let world = World::new();
         let mut believed = world.start(1, &["--fault=PR-RESERVE: lie"], &[]);
         let (code, said) = believed.end();
+        assert_safe!(!said.contains("\"held\""), "{said}");
         assert_eq!(code, Some(24), "{said}");
         assert!(said.contains("\"taken\""), "{said}");
-        assert!(!said.contains("\"held\""), "{said}");
         assert_eq!(world.registrations(), 0);
         // Once, and then it tells the truth: who waits takes it in a further challenge.
         for schedule in ["at 1 on PR-RESERVE: lie", "at 1 on REGISTER: lie"] {
@@ -139,8 +140,8 @@ fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_gives_no_win() {
         let lies = "--fault=opcode 5e/02: clear 3/01";
         let mut refused = world.start(1, &["--mode=pr", lies], &["true"]);
         let (code, said) = refused.end();
+        assert_safe!(!said.contains("\"held\""), "{said}");
         assert_eq!(code, Some(9), "{said}");
-        assert!(!said.contains("\"held\""), "{said}");
         assert!(said.contains("power loss"), "{said}");
         assert!(said.contains("--accept-no-aptpl"), "{said}");
         assert_eq!(world.registrations(), 0);

@@ -16,6 +16,7 @@ mod units;
 mod world;
 
 use crate::lateness::{in_time, witness};
+use crate::running::until_safe;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::io::Read as _;
@@ -78,6 +79,15 @@ fn of_three_contenders_one_wins_and_the_others_end_with_24() {
             } else {
                 assert_eq!(end.1["code"], 24);
             }
+        }
+        if owners > 1 {
+            // On a late machine, one may follow another. Then all but the last must stop.
+            until_safe("all owners but one to end", || {
+                let ended = contenders
+                    .iter_mut()
+                    .map(|one| one.process.try_wait().unwrap());
+                ended.filter(Option::is_none).count() <= 1
+            });
         }
         assert_eq!(owners, 1);
     });

@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use test_support::assert_safe;
 
 /// A loop device with ext4 on it, and a place to mount it.
 struct Volume {
@@ -91,7 +92,7 @@ fn start_and_stop(world: &World, volume: &Volume) {
     assert!(qctl.until("unmounted")["error"].is_null());
     assert_eq!(qctl.until("stopped")["reason"], "released");
     assert_eq!(qctl.end().0, Some(143));
-    assert!(!is_mounted(&volume.target));
+    assert_safe!(!is_mounted(&volume.target), "it is still mounted");
 }
 
 /// Somebody takes the owner's registration away. The owner's defence may remove the stranger's key first: then once more.
@@ -155,7 +156,7 @@ fn the_owner_mounts_after_the_win_and_unmounts_before_it_gives_the_disk_back_or_
         qctl.until("command-ended");
         assert!(qctl.until("unmounted")["error"].is_null());
         assert_eq!(qctl.end().0, Some(106));
-        assert!(!is_mounted(&volume.target));
+        assert_safe!(!is_mounted(&volume.target), "it is still mounted");
 
         let fsck = Command::new("e2fsck")
             .args(["-fn", &volume.device])
@@ -199,8 +200,9 @@ fn a_file_system_that_outlives_a_loss_writes_nothing_more_and_keeps_this_host_fr
         let me = format!("process {} ", std::process::id());
         assert!(error.contains(&me), "{error}");
         assert_eq!(qctl.end().0, Some(106));
-        assert!(!is_mounted(&volume.target));
+        assert_safe!(!is_mounted(&volume.target), "it is still mounted");
         let write = file.write_all(b"of an earlier term");
+        assert_safe!(write.is_err(), "a write went through after the loss");
         assert_eq!(
             write.unwrap_err().raw_os_error(),
             Some(Errno::EIO as i32),
@@ -243,7 +245,7 @@ fn an_owner_without_the_watchdog_that_it_was_told_to_have_leaves_nothing_mounted
         qctl.until("watchdog-failed");
         let (code, said) = qctl.end();
         assert_eq!(code, Some(15), "{said}");
-        assert!(!is_mounted(&volume.target), "{said}");
+        assert_safe!(!is_mounted(&volume.target), "{said}");
         assert!(!said.contains("command-started"));
         assert_eq!(world.registrations(), 0);
     });

@@ -69,10 +69,10 @@ impl World {
 
 /// Gone, or a zombie that nobody has waited for yet.
 pub(crate) fn until_dead(pid: i32) {
-    until("a process to die", || {
+    crate::running::until_safe("a process to die", || {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let state = stat.rsplit_once(") ").map(|(_, rest)| rest.as_bytes()[0]);
-        matches!(state, None | Some(b'Z' | b'X')).then_some(())
+        matches!(state, None | Some(b'Z' | b'X'))
     });
 }
 

@@ -5,6 +5,7 @@ use crate::namespace::shell;
 use crate::schema::hold_to_schema;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::Pid;
 use quorum::keeper::Cgroup;
 use serde_json::Value;
@@ -12,9 +13,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
+use test_support::{NO_PROGRESS, SAFETY_VIOLATION};
 
 /// Nothing that these tests wait for takes a tenth of it on an idle host.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -71,6 +74,8 @@ pub(crate) struct World {
     number: u8,
     /// Each host has a network namespace of its name, and addresses in these networks.
     networks: &'static [&'static str],
+    /// The groups that record where they run.
+    workloads: Mutex<Vec<String>>,
 }
 
 /// What `qctl --json` has said.
@@ -84,7 +89,12 @@ impl Said {
     /// The document of a command that has done what it was to do.
     #[track_caller]
     pub(crate) fn done(self) -> Value {
-        assert_eq!(self.code, 0, "{:#}", self.document);
+        assert!(
+            self.code == 0,
+            "{NO_PROGRESS}: exit code {}: {:#}",
+            self.code,
+            self.document
+        );
         self.document
     }
 
@@ -115,6 +125,7 @@ impl World {
             target: Some(target),
             number: NUMBER.fetch_add(1, Ordering::Relaxed),
             networks: &[],
+            workloads: Mutex::default(),
         }
     }
 
@@ -366,6 +377,7 @@ impl World {
 
     /// A group that writes into a file who runs it, over and over.
     pub(crate) fn create_witness(&self, host: &str, group: &str) -> Said {
+        self.workloads.lock().unwrap().push(group.to_owned());
         let script = format!(
             "while :; do echo \"$QCTL_NODE $$\" >> {}; sleep 0.01; done",
             self.file(group).display()
@@ -380,6 +392,18 @@ impl World {
         let mut instances: Vec<String> = whole.lines().map(str::to_owned).collect();
         instances.dedup();
         instances
+    }
+
+    /// A test may have waited in vain because a group ran twice. CI must not repeat that test.
+    fn report_overlaps(&self) {
+        for group in self.workloads.lock().unwrap().iter() {
+            let instances = self.instances(group);
+            let distinct: std::collections::BTreeSet<&String> = instances.iter().collect();
+            if distinct.len() < instances.len() {
+                let report = format!("{SAFETY_VIOLATION}: {group} ran twice at once: {distinct:?}");
+                test_support::print_uncaptured(&report);
+            }
+        }
     }
 
     /// The folder of programs that this host has for itself.
@@ -516,6 +540,9 @@ impl World {
 
 impl Drop for World {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.report_overlaps();
+        }
         for host in HOSTS {
             let monitors = self.monitors(host);
             self.kill_host(host);
@@ -589,7 +616,7 @@ pub(crate) struct Watch {
 impl Watch {
     /// Waits for the next document, and holds it to its schema.
     pub(crate) fn next(&mut self) -> Value {
-        let line = self.lines.recv_timeout(PATIENCE).unwrap();
+        let line = self.lines.recv_timeout(PATIENCE).expect(NO_PROGRESS);
         let document = serde_json::from_str(&line).unwrap();
         hold_to_schema(&document);
         document
@@ -603,14 +630,27 @@ impl Drop for Watch {
     }
 }
 
-/// A folder in `CLUSTER_TESTS_DIR`, if that is set. On a busy disk a flush outlasts the cluster's time limit, and the new term
-/// that follows is not what most tests expect.
+/// `/dev/shm`, if it has room for the tests and programs can run from it.
+fn memory() -> Option<PathBuf> {
+    const ROOM: u128 = 2 << 30;
+    let path = Path::new("/dev/shm");
+    let usage = statvfs(path).ok()?;
+    let free = u128::from(usage.blocks_available()) * u128::from(usage.fragment_size());
+    let is_restricted = usage
+        .flags()
+        .intersects(FsFlags::ST_NOEXEC | FsFlags::ST_RDONLY);
+    (free >= ROOM && !is_restricted).then(|| path.to_owned())
+}
+
+/// A folder in `CLUSTER_TESTS_DIR`, or else in memory if possible. On a busy disk a flush outlasts
+/// the cluster's time limit, and the new term that follows is not what most tests expect.
 fn folder() -> Folder {
     let usual = Folder::new();
-    let Some(other) = std::env::var_os("CLUSTER_TESTS_DIR") else {
+    let chosen = std::env::var_os("CLUSTER_TESTS_DIR").map(PathBuf::from);
+    let Some(other) = chosen.or_else(memory) else {
         return usual;
     };
-    let path = Path::new(&other).join(usual.0.file_name().unwrap());
+    let path = other.join(usual.0.file_name().unwrap());
     drop(usual);
     std::fs::create_dir_all(&path).unwrap();
     Folder(path)
@@ -674,7 +714,10 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(seen) = look() {
             return seen;
         }
-        assert!(began.elapsed() < PATIENCE, "waited for {what} in vain");
+        assert!(
+            began.elapsed() < PATIENCE,
+            "{NO_PROGRESS}: waited for {what} in vain"
+        );
         std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -6,18 +6,22 @@
 //! owners longer times, since a machine that was late once is likely to be late again.
 //!
 //! Invariants: what fails while no event tells of lateness has failed, at once; a scenario that is late every time
-//! has failed too; a process that the scenario itself stopped is no witness.
+//! has failed too; a process that the scenario itself stopped is no witness; a scenario that fails a
+//! safety check (`assert_safe!`) is never tried again.
 
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
-use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use test_support::SAFETY_VIOLATION;
 
 /// How often a scenario is tried.
 const TRIES: usize = 3;
 
 /// The times of the second and of the third try.
 const LONGER: [&str; TRIES - 1] = ["--takeover=8s", "--takeover=20s"];
+
+/// In the report of the last try, which no repeat follows.
+const GIVEN_UP: &str = "given up";
 
 thread_local! {
     /// What the events of this thread's scenario said of lateness.
@@ -40,9 +44,10 @@ pub(crate) fn times(options: &[&str]) -> Option<&'static str> {
 /// Plays the scenario; again when it fails and an event had told that the machine was too late.
 pub(crate) fn in_time(scenario: impl Fn()) {
     try_in_time(scenario, |text| {
-        // Past the harness, which keeps to itself what a test that passes has said.
-        let said = writeln!(std::io::stderr(), "{text}");
-        assert!(said.is_ok(), "stderr can be written to");
+        test_support::print_uncaptured(&text);
+        if !text.contains(GIVEN_UP) {
+            test_support::record_repeat(&text);
+        }
     });
 }
 
@@ -54,7 +59,9 @@ fn try_in_time(scenario: impl Fn(), mut say: impl FnMut(String)) {
             TRY.set(0);
             return;
         };
-        let Some(late) = LATE.take() else {
+        let message = failure.downcast_ref::<String>();
+        let is_unsafe = message.is_some_and(|text| text.contains(SAFETY_VIOLATION));
+        let Some(late) = LATE.take().filter(|_| !is_unsafe) else {
             resume_unwind(failure);
         };
         let test = std::thread::current();
@@ -62,7 +69,7 @@ fn try_in_time(scenario: impl Fn(), mut say: impl FnMut(String)) {
         let next = if attempt < TRIES {
             "tried again"
         } else {
-            "given up"
+            GIVEN_UP
         };
         say(format!(
             "MACHINE TOO LATE: {test}, try {attempt} of {TRIES}, {next}: {late}"
@@ -125,4 +132,18 @@ fn on_a_machine_that_is_too_late_a_scenario_has_further_tries_and_no_more() {
     };
     assert_eq!(play(1), (true, 2, 1));
     assert_eq!(play(TRIES), (false, TRIES, TRIES));
+}
+
+#[test]
+fn a_failed_safety_check_is_final_even_on_a_late_machine() {
+    let tries = Cell::new(0);
+    let failed = catch_unwind(AssertUnwindSafe(|| {
+        in_time(|| {
+            tries.set(tries.get() + 1);
+            witness(&serde_json::json!({"event": "late"}));
+            test_support::assert_safe!(tries.get() > 1, "on purpose");
+        });
+    }));
+    assert!(failed.is_err());
+    assert_eq!(tries.get(), 1);
 }

@@ -9,6 +9,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
+use test_support::{NO_PROGRESS, assert_safe};
 
 /// Nothing that these tests wait for takes a tenth of it on an idle host.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -59,7 +60,7 @@ impl Running {
     pub(crate) fn until(&mut self, event: &str) -> Value {
         loop {
             let Ok(line) = self.lines.recv_timeout(PATIENCE) else {
-                panic!("no {event} in {:#?}", self.seen);
+                panic!("{NO_PROGRESS}: no {event} in {:#?}", self.seen);
             };
             if let Some(value) = self.saw(&line)
                 && value["event"] == event
@@ -106,7 +107,19 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(seen) = look() {
             return seen;
         }
-        assert!(began.elapsed() < PATIENCE, "waited for {what} in vain");
+        assert!(
+            began.elapsed() < PATIENCE,
+            "{NO_PROGRESS}: waited for {what} in vain"
+        );
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Waits for a condition on which safety depends, such as the end of a deposed owner's command.
+pub(crate) fn until_safe(what: &str, mut holds: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert_safe!(began.elapsed() < PATIENCE, "waited for {what} in vain");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

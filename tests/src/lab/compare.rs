@@ -10,6 +10,7 @@
 use crate::group::Group;
 use crate::guest::Guest;
 use crate::observe::{Observed, observe};
+use crate::play::FAILED_CHECK;
 use crate::play::{Outcome, Player};
 use crate::script::{Act, Case};
 use anyhow::{Context as _, Result, bail, ensure};
@@ -61,7 +62,7 @@ pub(crate) fn compare(
         };
         ensure!(
             one == other,
-            "line {}: {}\nours:   {}\ntheirs: {}",
+            "{FAILED_CHECK}: line {}: {}\nours:   {}\ntheirs: {}",
             step.line,
             step.text,
             to_line(one),

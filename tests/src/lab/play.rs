@@ -26,6 +26,9 @@ const TRANSFER: Duration = Duration::from_secs(20);
 /// Between two tries of an `until`.
 const RETRY: Duration = Duration::from_millis(100);
 
+/// Marks a wrong result, as opposed to a result that did not come in time.
+pub(crate) const FAILED_CHECK: &str = "FAILED CHECK";
+
 /// What came of a step.
 #[derive(Debug)]
 pub(crate) enum Outcome {
@@ -93,7 +96,10 @@ impl<'a> Player<'a> {
             let outcome = self.perform(&step.act)?;
             match judge(step, &outcome) {
                 Ok(()) => return Ok(outcome),
-                Err(error) if Instant::now() >= patience => return Err(error),
+                Err(error) if is_timeout(step, &outcome) && Instant::now() >= patience => {
+                    return Err(error);
+                }
+                Err(error) if Instant::now() >= patience => return Err(error.context(FAILED_CHECK)),
                 Err(_) => sleep(RETRY),
             }
         }
@@ -285,7 +291,7 @@ impl<'a> Player<'a> {
             .lines()
             .find(|line| fields.iter().all(|(path, value)| has(line, path, value)))
         {
-            bail!("it did happen: {line}");
+            bail!("{FAILED_CHECK}: it did happen: {line}");
         }
         Ok(Outcome::Nothing)
     }
@@ -363,6 +369,11 @@ impl<'a> Player<'a> {
 
 fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Whether a slow guest can explain why this outcome was judged wrong.
+fn is_timeout(step: &Step, outcome: &Outcome) -> bool {
+    step.until.is_some() || matches!(outcome, Outcome::Ended(Ended { status: None, .. }))
 }
 
 /// Compares what came of a step with what must.

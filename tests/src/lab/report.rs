@@ -94,6 +94,7 @@ pub(crate) fn say_end(results: &[CaseResult], remarks: &[String]) -> bool {
         }
         if let Some(why) = &result.retried {
             say(&format!("retried {}: {why}", result.name));
+            test_support::record_repeat(&format!("kernel lab: {}: {why}", result.name));
         }
     }
     let retried = results

@@ -14,6 +14,7 @@ use crate::jobs::{Jobs, in_parallel};
 use crate::options::Options;
 use crate::packages;
 use crate::paths::Paths;
+use crate::play::FAILED_CHECK;
 use crate::play::Player;
 use crate::report::{CaseResult, Verdict, say, say_case};
 use crate::script::{Act, Case, OUTSIDE, parse};
@@ -75,7 +76,7 @@ impl Turn<'_> {
 
 /// Plays the cases that failed again, one at a time, when they are few: six emulated guests share two processors, and
 /// one of them may stand still for longer than any bound. A case that holds each time then counts as passed, and the
-/// report tells how it failed first.
+/// report tells how it failed first. A case that got a wrong result is never played again.
 fn again_alone(played: &mut [CaseResult], play: impl Fn(&str) -> Option<CaseResult>) {
     let mut failed: Vec<&mut CaseResult> = played
         .iter_mut()
@@ -88,6 +89,9 @@ fn again_alone(played: &mut [CaseResult], play: impl Fn(&str) -> Option<CaseResu
         let Verdict::Failed(why) = &first.verdict else {
             continue;
         };
+        if why.contains(FAILED_CHECK) {
+            continue;
+        }
         let holds = (0..AGAIN_TIMES)
             .all(|_| play(&first.name).is_some_and(|again| again.verdict == Verdict::Passed));
         if holds {
@@ -553,6 +557,14 @@ mod tests {
         assert!(played[1].retried.as_ref().unwrap().contains("no answer"));
         assert_eq!(played[2], failed("often"));
         assert_eq!(played[0], ended("good", Verdict::Passed));
+    }
+
+    #[test]
+    fn a_wrong_result_is_not_tried_again() {
+        let wrong = Verdict::Failed(format!("line 7: {FAILED_CHECK}: the medium has 0x11"));
+        let mut played = vec![ended("fenced", wrong.clone())];
+        again_alone(&mut played, |_| panic!("nothing is played again"));
+        assert_eq!(played[0].verdict, wrong);
     }
 
     #[test]
