@@ -1,7 +1,7 @@
 //! `qctl arbitrate --mount`: a file system that is the owner's alone. Needs root, a loop device and mke2fs; where they
 //! cannot be had it says so and passes.
 
-use super::world::{Running, World, until};
+use super::world::{Running, World, take_away, until};
 use crate::lateness::in_time;
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
@@ -93,31 +93,6 @@ fn start_and_stop(world: &World, volume: &Volume) {
     assert_eq!(qctl.until("stopped")["reason"], "released");
     assert_eq!(qctl.end().0, Some(143));
     assert_safe!(!is_mounted(&volume.target), "it is still mounted");
-}
-
-/// Somebody takes the owner's registration away. The owner's defence may remove the stranger's key first: then once more.
-fn take_away(world: &World) {
-    const ATTENTION: i32 = 6;
-    const CONFLICT: i32 = 24;
-    let stranger = format!("emu:{}?nexus=stranger", world.file("disk").display());
-    until("a CLEAR between two rounds of the defence", || {
-        for verb in [
-            &["register", "--key=0x77"][..],
-            &["clear", "--key=0x77", "--yes"],
-        ] {
-            let pr = Command::new(env!("CARGO_BIN_EXE_qctl"))
-                .args(["disk", "pr"])
-                .args(verb)
-                .arg(&stranger)
-                .output()
-                .unwrap();
-            if matches!(pr.status.code(), Some(ATTENTION | CONFLICT)) {
-                return None;
-            }
-            assert!(pr.status.success(), "{verb:?}: {pr:?}");
-        }
-        Some(())
-    });
 }
 
 /// A process with a copy of every mount, as a container has.

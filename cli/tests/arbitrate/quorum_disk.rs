@@ -1,6 +1,6 @@
 //! The resource agent, as a cluster manager calls it: its contract, with a disk that is emulated.
 
-use super::world::{World, until};
+use super::world::{World, take_away, until};
 use crate::lateness::in_time;
 use std::process::{Command, Output};
 
@@ -55,17 +55,7 @@ fn a_disk_that_was_lost_is_a_resource_that_does_not_run() {
     in_time(|| {
         let world = World::new();
         assert_eq!(world.asks(1, "start"), 0);
-        let name = format!("emu:{}?nexus=thief", world.file("disk").display());
-        for verb in [
-            &["pr", "register", &name, "--key=0x1"][..],
-            &["pr", "clear", &name, "--yes"],
-        ] {
-            let qctl = Command::new(env!("CARGO_BIN_EXE_qctl"))
-                .arg("disk")
-                .args(verb)
-                .output();
-            assert!(qctl.unwrap().status.success());
-        }
+        take_away(&world);
         until("the loss to be seen", || {
             (world.asks(1, "monitor") == 7).then_some(())
         });

@@ -79,3 +79,28 @@ pub(crate) fn until_dead(pid: i32) {
 pub(crate) fn is_alive(pid: i32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }
+
+/// Somebody takes the owner's registration away. The owner's defence may remove the stranger's key first: then once more.
+pub(crate) fn take_away(world: &World) {
+    const ATTENTION: i32 = 6;
+    const CONFLICT: i32 = 24;
+    let stranger = format!("emu:{}?nexus=stranger", world.file("disk").display());
+    until("a CLEAR between two rounds of the defence", || {
+        for verb in [
+            &["register", "--key=0x77"][..],
+            &["clear", "--key=0x77", "--yes"],
+        ] {
+            let pr = Command::new(env!("CARGO_BIN_EXE_qctl"))
+                .args(["disk", "pr"])
+                .args(verb)
+                .arg(&stranger)
+                .output()
+                .unwrap();
+            if matches!(pr.status.code(), Some(ATTENTION | CONFLICT)) {
+                return None;
+            }
+            assert!(pr.status.success(), "{verb:?}: {pr:?}");
+        }
+        Some(())
+    });
+}
