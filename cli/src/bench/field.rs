@@ -174,20 +174,23 @@ impl<'a> Field<'a> {
     /// Hears until another than this node has become the owner since, and has claimed the log where there is one: a
     /// service starts then. Who.
     pub(super) fn until_ready(&mut self, not: Option<u8>, since_ns: u64) -> Result<u8, Failure> {
+        // One deadline for the whole wait: an owner reports every round of its defence.
+        let end = clock::since_boot() + PATIENCE;
         loop {
-            let mut since = self
-                .records
-                .iter()
-                .filter(|record| record.monotonic_ns >= since_ns && Some(record.node) != not);
-            let owner = since.find(|record| matches!(record.what, What::Owner { .. }));
-            if let Some(node) = owner.map(|record| record.node) {
-                let mut told = self.told(node, since_ns);
-                let claims = |record: &Record| matches!(record.what, What::LogClaimed { .. });
-                if !self.terms.has_log || told.any(claims) {
-                    return Ok(node);
-                }
+            let owners = self.records.iter().filter(|record| {
+                record.monotonic_ns >= since_ns
+                    && Some(record.node) != not
+                    && matches!(record.what, What::Owner { .. })
+            });
+            // On a busy host, an owner may stop before it has claimed the log.
+            let claims = |record: &Record| matches!(record.what, What::LogClaimed { .. });
+            let ready = owners
+                .map(|record| record.node)
+                .find(|node| !self.terms.has_log || self.told(*node, since_ns).any(claims));
+            if let Some(node) = ready {
+                return Ok(node);
             }
-            self.hear("an owner", |_| Some(()))?;
+            self.hear_until(end, "an owner", |_| Some(()))?;
         }
     }
 
@@ -278,9 +281,17 @@ impl<'a> Field<'a> {
     fn hear<T>(
         &mut self,
         what: &str,
+        wanted: impl FnMut(&Heard) -> Option<T>,
+    ) -> Result<T, Failure> {
+        self.hear_until(clock::since_boot() + PATIENCE, what, wanted)
+    }
+
+    fn hear_until<T>(
+        &mut self,
+        end: Duration,
+        what: &str,
         mut wanted: impl FnMut(&Heard) -> Option<T>,
     ) -> Result<T, Failure> {
-        let end = clock::since_boot() + PATIENCE;
         loop {
             let left = end.saturating_sub(clock::since_boot());
             let Some(heard) = self.contest.hear(left) else {
