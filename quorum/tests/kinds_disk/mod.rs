@@ -109,6 +109,12 @@ impl Keeper {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut said = [0; 2];
         std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut said).unwrap();
+        // Tests expect the name `sleep`, which the shell has only after its exec.
+        let name = format!("/proc/{}/comm", child.id());
+        while fs::read_to_string(&name).unwrap() != "sleep\n" {
+            assert!(child.try_wait().unwrap().is_none(), "sleep did not start");
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
         Self(child)
     }
 
