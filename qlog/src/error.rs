@@ -1,6 +1,7 @@
 //! What can go wrong, and what the caller may do about it.
 
 use crate::ids::{Epoch, Lsn};
+use crate::storage::Inconclusive;
 use std::io;
 use std::ops::Range;
 
@@ -71,6 +72,15 @@ pub enum OpenError {
     /// What had been acknowledged is damaged.
     #[error(transparent)]
     Corrupt(#[from] Corrupt),
+}
+
+impl OpenError {
+    /// A read has failed for another reason than a medium error, such as a timeout. The log may be
+    /// whole, and a later attempt may succeed.
+    #[must_use]
+    pub fn is_inconclusive(&self) -> bool {
+        matches!(self, Self::Read { source, .. } if Inconclusive::of(source).is_some())
+    }
 }
 
 /// Why no log was made. The region may be partly zeros.

@@ -1,5 +1,6 @@
 //! Copying what is good of a damaged log into a new one. The damaged one is only read.
 
+use crate::buffer::Aligned;
 use crate::claim::{Claim, Fencing, Owner};
 use crate::error::{ClaimError, CreateError, OpenError, WriteError};
 use crate::frame;
@@ -10,8 +11,8 @@ use crate::log::{create_from, left_by_appends};
 use crate::recover::{
     Entry, Frame, Replay, heads, open, open_to_rescue, replay_from_any_checkpoint, roots, state,
 };
-use crate::storage::Storage;
-use crate::superblock::{Parsed, Superblock};
+use crate::storage::{CheckedReads, Storage};
+use crate::superblock::{Cluster, Parsed, Superblock};
 use crate::words::round_up;
 use std::sync::Arc;
 
@@ -55,6 +56,42 @@ pub enum SalvageError {
     /// Nor written.
     #[error("the new log: {0}")]
     Write(#[from] WriteError),
+}
+
+/// Everything that is taken from the old log.
+struct Source {
+    cluster: Cluster,
+    prefix: Prefix,
+    damage: Option<OpenError>,
+    last_epoch: Epoch,
+    /// Each with its bytes, unless it is damaged.
+    objects: Vec<(String, Option<Aligned>)>,
+    older_objects: bool,
+}
+
+impl Source {
+    fn read<S: Storage>(from: &S) -> Result<Self, OpenError> {
+        let guards = crate::Guards::ALL_ON;
+        let superblock = roots::newest(from, guards, &mut Vec::new())?;
+        let (prefix, damage) = read(from, &superblock)?;
+        let shared = Frame::of(&superblock, guards);
+        let stored = inspect::stored(from).ok();
+        let objects = stored
+            .iter()
+            .flat_map(Stored::objects)
+            .map(|(name, object)| {
+                let bytes = state::read_object(from, &shared, object, "an object");
+                (name.clone(), bytes.ok())
+            });
+        Ok(Self {
+            prefix,
+            damage,
+            last_epoch: last_epoch(from, &superblock),
+            objects: objects.collect(),
+            older_objects: stored.is_some_and(|stored| stored.are_older()),
+            cluster: superblock.cluster,
+        })
+    }
 }
 
 /// What could be read before the damage.
@@ -145,20 +182,22 @@ pub fn salvage<S: Storage, T: Storage>(
     format: Format,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Salvaged, SalvageError> {
-    let superblock = roots::newest(from, crate::Guards::ALL_ON, &mut Vec::new())
-        .map_err(SalvageError::Source)?;
-    let (prefix, damage) = read(from, &superblock).map_err(SalvageError::Source)?;
+    // Everything is read before anything is written, so a failed read leaves no shorter log.
+    let source = CheckedReads::pass(from, Source::read).map_err(SalvageError::Source)?;
     let to = Arc::new(to);
     let mut full = None;
-    let sizes = prefix.records.iter().map(Vec::len);
+    let sizes = source.prefix.records.iter().map(Vec::len);
     let bytes = sizes.map(frame::record_bytes).sum::<usize>() as u64;
     for format in std::iter::successors(Some(format), larger_ring) {
         let for_records = u64::from(format.segments - left_by_appends(format.segments));
         if full.is_some() && for_records * format.segment_bytes < bytes {
             continue;
         }
-        match write(from, &superblock, &prefix, &to, format, progress) {
-            Ok(written) => return Ok(Salvaged { damage, ..written }),
+        match write(&source, &to, format, progress) {
+            Ok(written) => {
+                let damage = source.damage;
+                return Ok(Salvaged { damage, ..written });
+            }
             Err(error @ SalvageError::Write(WriteError::Full { .. })) => {
                 full.get_or_insert(error);
             }
@@ -183,41 +222,31 @@ fn larger_ring(format: &Format) -> Option<Format> {
 }
 
 /// Writes a new log.
-fn write<S: Storage, T: Storage>(
-    from: &S,
-    superblock: &Superblock,
-    prefix: &Prefix,
+fn write<T: Storage>(
+    source: &Source,
     to: &Arc<T>,
     format: Format,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Salvaged, SalvageError> {
+    let prefix = &source.prefix;
     let checkpoint = prefix.checkpoint.as_ref().map(|(upto, _)| *upto);
     let first = prefix.first.unwrap_or(checkpoint.map_or(Lsn(1), Lsn::next));
     let guards = crate::Guards::ALL_ON;
-    create_from(
-        to,
-        format,
-        superblock.cluster.clone(),
-        first,
-        guards,
-        progress,
-    )?;
+    create_from(to, format, source.cluster.clone(), first, guards, progress)?;
     let new = open(Arc::clone(to), &mut ()).map_err(SalvageError::Open)?;
     let claim = Claim::new(Owner::default(), Fencing::Unfenced);
-    let log = new.claim_after(claim, last_epoch(from, superblock))?;
+    let log = new.claim_after(claim, source.last_epoch)?;
     if let Some((_, state)) = &prefix.checkpoint {
         log.checkpoint(Lsn(first.0 - 1), state)?;
     }
     let (mut objects, mut lost_objects) = (Vec::new(), Vec::new());
-    let stored = inspect::stored(from).ok();
-    let shared = Frame::of(superblock, guards);
-    for (name, object) in stored.iter().flat_map(Stored::objects) {
-        match state::read_object(from, &shared, object, "an object") {
-            Ok(bytes) => {
-                log.put_object(name, &bytes)?;
+    for (name, bytes) in &source.objects {
+        match bytes {
+            Some(bytes) => {
+                log.put_object(name, bytes)?;
                 objects.push(name.clone());
             }
-            Err(_) => lost_objects.push(name.clone()),
+            None => lost_objects.push(name.clone()),
         }
     }
     let mut last = None;
@@ -236,7 +265,7 @@ fn write<S: Storage, T: Storage>(
         last: Lsn(first.0 - 1 + records),
         objects,
         lost_objects,
-        older_objects: stored.is_some_and(|stored| stored.are_older()),
+        older_objects: source.older_objects,
         damage: None,
     })
 }

@@ -99,7 +99,7 @@ pub(crate) struct Superblock {
 
 #[derive(Clone, Copy, Pod, Zeroable)]
 #[repr(C)]
-struct ExtentBytes {
+pub(crate) struct ExtentBytes {
     generation: Le64,
     epoch: Le64,
     incarnation: Le64,
@@ -361,7 +361,7 @@ impl Superblock {
 }
 
 impl Extent {
-    fn is_possible(&self, segment: u64) -> bool {
+    pub(crate) fn is_possible(&self, segment: u64) -> bool {
         self.generation.is_possible()
             && self.epoch.is_possible()
             && self.end_lsn.is_possible()
@@ -369,7 +369,7 @@ impl Extent {
             && u64::from(self.end) <= segment
     }
 
-    fn to_bytes(self) -> ExtentBytes {
+    pub(crate) fn to_bytes(self) -> ExtentBytes {
         ExtentBytes {
             generation: Le64::new(self.generation.0),
             epoch: Le64::new(self.epoch.0),
@@ -383,7 +383,7 @@ impl Extent {
 }
 
 impl ExtentBytes {
-    fn value(&self) -> Extent {
+    pub(crate) fn value(&self) -> Extent {
         Extent {
             generation: Generation(self.generation.get()),
             epoch: Epoch(self.epoch.get()),

@@ -113,14 +113,26 @@ pub fn claim<'a, S: Storage, R: Replay>(
     node: u32,
     mut replay: impl FnMut() -> R,
 ) -> Result<Claimed<S, R>, LogError> {
-    let cluster = cluster.into();
+    let open = || {
+        let mut told = replay();
+        Ok((qlog::open(storage()?, &mut told)?, told))
+    };
+    claim_opened(open, ownership, cluster.into(), node)
+}
+
+/// As [`claim`], with the caller's own way to open the log.
+pub(crate) fn claim_opened<S: Storage, R>(
+    mut open: impl FnMut() -> Result<(Recovered<S>, R), LogError>,
+    ownership: &Ownership,
+    cluster: Wanted<'_>,
+    node: u32,
+) -> Result<Claimed<S, R>, LogError> {
     let mut tries = TRIES;
     loop {
         let seen = ownership.proved_until();
         ownership.check()?;
-        let mut told = replay();
-        let error = match qlog::open(storage()?, &mut told) {
-            Ok(found) => match begin(found, ownership, cluster, node) {
+        let error = match open() {
+            Ok((found, told)) => match begin(found, ownership, cluster, node) {
                 Ok((log, notes)) => {
                     return Ok(Claimed {
                         log,
@@ -130,7 +142,7 @@ pub fn claim<'a, S: Storage, R: Replay>(
                 }
                 Err(error) => error,
             },
-            Err(error) => error.into(),
+            Err(error) => error,
         };
         tries -= 1;
         if tries == 0 || !may_pass(&error) {

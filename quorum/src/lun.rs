@@ -8,32 +8,40 @@
 //! Invariants:
 //! * a [`LunStorage`] is made from an [`Ownership`] only, and each write asks it first: after its deadline a write
 //!   fails, whatever the disk would do;
-//! * no command outlives the proof: its bound is what is left of it, at most the command bound;
-//! * what an owner sends and is answered by an attention, an abort or nothing is an error, and the last thing that this
-//!   storage does: it may be a sign that the reservation is gone. Whoever owns the disk makes a new storage after a clean
-//!   round, and verifies the log's tail again (design: "a write that meets an attention").
+//! * no write outlives the proof: its bound is what is left of it, at most the command bound;
+//! * an attention, an abort, or a write without an answer is an error, and the last thing that this storage does: it may
+//!   be a sign that the reservation is gone. Whoever owns the disk makes a new storage after a clean round, and verifies
+//!   the log's tail again;
+//! * a read without an answer is repeated in smaller pieces for a limited time, by an owner only after a further
+//!   clean round;
+//! * only MEDIUM ERROR is reported as damage.
 //!
 //! A write counts as durable only after SYNCHRONIZE CACHE, whatever the unit claims. Linux' own target takes FUA and leaves the
 //! write in the cache of a disk that has no FUA, and it reports that it has no write cache (WCE 0) over a buffered file when it
-//! is set up so. It carries out SYNCHRONIZE CACHE in both cases.
+//! is set up so. It carries out SYNCHRONIZE CACHE in both cases. The exception is a disk that `qctl` hosts itself, which
+//! flushes its whole file before it answers a write.
 //!
 //! Reads tell nothing about ownership, so a [`LunReader`] needs none: a contender looks for a parked mark.
 //!
 //! A log need not have the whole unit: [`Lun::part`] is a range of it, a partition say, whose first byte is the log's.
 
+mod failure;
+mod pace;
+
 use crate::arbiter::{Fenced, Ownership};
 use crate::host::now;
+use failure::{Cause, Failure};
+use pace::Pace;
 use qlog::Storage;
-use scsi::device::{Companion, Completion, Data, Device, DeviceError};
+use scsi::device::{Companion, Data, Device};
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity16};
-use scsi::wire::cdb::{Access, BlockRange, Command};
-use scsi::wire::sense::Sense;
+use scsi::wire::cdb::{Access, BlockRange, Cdb, Command};
 use scsi::wire::status::Status;
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The most that one write moves: what every host adapter takes.
 const TRANSFER_BYTES_MAX: usize = 256 << 10;
@@ -41,8 +49,16 @@ const TRANSFER_BYTES_MAX: usize = 256 << 10;
 /// The most that one read is tried with. Where the unit or the host adapter takes less, it is found out by trying: a read
 /// that was refused changes nothing.
 const READ_BYTES_MAX: usize = 4 << 20;
-/// SENSE KEY of an attention (SPC-4 4.5.6).
-const UNIT_ATTENTION: u8 = 6;
+
+/// The size of the first transfers to a hosted disk, whose link may be narrow.
+const HOSTED_FIRST_BYTES: usize = 32 << 10;
+
+/// A read is given up when it has made no progress for this long and cannot be made smaller.
+const READ_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The pause before a read is repeated. An arbiter on the same session gets its turn meanwhile.
+const READ_PAUSE: Duration = Duration::from_millis(20);
+
 /// What the unit has at least to say how large it is: nobody's ownership hangs on it.
 const FIRST_LOOK: Duration = Duration::from_secs(5);
 
@@ -70,9 +86,15 @@ pub struct Lun {
 struct Shared {
     device: Mutex<Box<dyn Device>>,
     block_bytes: u32,
+    /// The time limit of each command.
     bound: Duration,
-    /// The most that one read moves.
-    read_bytes_max: AtomicUsize,
+    is_hosted: bool,
+    reads: Mutex<Pace>,
+    writes: Mutex<Pace>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl std::fmt::Debug for Lun {
@@ -92,22 +114,29 @@ impl Lun {
     ///
     /// # Errors
     /// When it does not say, or says what no log can use.
-    pub fn open(mut device: Box<dyn Device>, bound: Duration) -> io::Result<Self> {
+    pub fn open(device: Box<dyn Device>, bound: Duration) -> io::Result<Self> {
+        Self::open_with(device, bound, None)
+    }
+
+    /// As [`Self::open`]; with `hosted`, for a disk that `qctl` hosts. Such a log has a connection
+    /// of its own, so its commands delay no arbiter and may take that long.
+    pub(crate) fn open_with(
+        mut device: Box<dyn Device>,
+        bound: Duration,
+        hosted: Option<Duration>,
+    ) -> io::Result<Self> {
         let command = Command::ReadCapacity16 {
             allocation_length: ALLOCATION_LENGTH_16,
         };
+        let (name, cdb) = (command.name(), command.cdb());
         let mut answer = [0; ALLOCATION_LENGTH_16 as usize];
         // Attentions are told to whoever comes first; here that is nobody who could be misled by them.
         let mut tries = ATTENTIONS_MAX;
         let moved = loop {
             let data = Data::In(&mut answer);
-            let completion = send(&mut *device, &command, data, bound.max(FIRST_LOOK))?;
-            if completion.status == Status::GOOD {
-                break completion.transferred;
-            }
-            tries -= 1;
-            if tries == 0 || !is_attention(&completion) {
-                return Err(refused(&command, &completion));
+            match send(&mut *device, name, &cdb, data, bound.max(FIRST_LOOK)) {
+                Err(failure) if failure.cause == Cause::Attention && tries > 1 => tries -= 1,
+                sent => break sent?,
             }
         };
         let size = Capacity16::parse(&answer[..moved])
@@ -119,11 +148,20 @@ impl Lun {
             );
             return Err(io::Error::new(io::ErrorKind::Unsupported, why));
         }
+        let pace = |most: usize| {
+            let (first, most) = match hosted {
+                Some(_) => (HOSTED_FIRST_BYTES, TRANSFER_BYTES_MAX),
+                None => (most, most),
+            };
+            Mutex::new(Pace::new(first, most, size.block_bytes as usize, bound))
+        };
         let shared = Shared {
             device: Mutex::new(device),
             block_bytes: size.block_bytes,
-            bound,
-            read_bytes_max: AtomicUsize::new(READ_BYTES_MAX),
+            bound: hosted.map_or(bound, |longer| longer.max(bound)),
+            is_hosted: hosted.is_some(),
+            reads: pace(READ_BYTES_MAX),
+            writes: pace(TRANSFER_BYTES_MAX),
         };
         let bytes = size.blocks.saturating_mul(u64::from(size.block_bytes));
         Ok(Self {
@@ -168,8 +206,7 @@ impl Lun {
     /// arbiter, [`crate::arbiter::Arbiter::companion`], so that no other arbiter has the nexus while a write of this
     /// one is under way.
     pub fn accompany(&self, with: Companion) {
-        let mut device = (self.shared.device.lock()).unwrap_or_else(PoisonError::into_inner);
-        device.accompany(with);
+        lock(&self.shared.device).accompany(with);
     }
 
     /// For looking, by anybody.
@@ -203,9 +240,7 @@ impl Lun {
     }
 
     fn remembered(&self) -> MutexGuard<'_, Remembered> {
-        self.remembered
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.remembered)
     }
 
     fn recall(&self, offset: u64, buffer: &mut [u8]) -> bool {
@@ -219,81 +254,123 @@ impl Lun {
         found.is_some()
     }
 
-    /// One command for each `most` bytes.
-    fn transfer(
-        &self,
-        offset: u64,
-        length: usize,
-        most: usize,
-        mut one: impl FnMut(&mut dyn Device, BlockRange, usize, usize) -> io::Result<()>,
-    ) -> io::Result<()> {
+    /// Refuses a range that is not inside, or not of whole blocks.
+    fn check_range(&self, offset: u64, length: usize) -> io::Result<()> {
         let block = u64::from(self.shared.block_bytes);
         let end = offset.checked_add(length as u64);
         let whole = offset.is_multiple_of(block) && (length as u64).is_multiple_of(block);
         if !whole || end.is_none_or(|end| end > self.bytes()) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let mut device = self
-            .shared
-            .device
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let mut at = 0;
-        while at < length {
-            let step = most.min(length - at);
-            let lba = (self.range.start + offset + at as u64) / block;
-            let blocks = u32::try_from(step as u64 / block).expect("a transfer");
-            one(&mut **device, BlockRange::new(lba, blocks), at, step)?;
-            at += step;
-        }
         Ok(())
     }
 
-    fn read(&self, offset: u64, buffer: &mut [u8], tries: usize) -> io::Result<()> {
-        loop {
-            let most = self.shared.read_bytes_max.load(Ordering::Acquire);
-            let read = self.read_by(most, offset, buffer, tries);
-            // The unit refuses what is too long, and a host adapter does not send it.
-            let is_refused = |error: &io::Error| {
-                matches!(
-                    error.kind(),
-                    io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput
-                )
+    fn blocks(&self, offset: u64, length: usize) -> BlockRange {
+        let block = u64::from(self.shared.block_bytes);
+        let blocks = u32::try_from(length as u64 / block).expect("a transfer");
+        BlockRange::new((self.range.start + offset) / block, blocks)
+    }
+
+    fn read(&self, offset: u64, buffer: &mut [u8], right: Option<&Right>) -> io::Result<()> {
+        self.check_range(offset, buffer.len())?;
+        self.read_in_pieces(buffer, right, |piece| {
+            let range = self.blocks(offset + piece.start as u64, piece.len());
+            let access = Access::default();
+            Command::Read { range, access }.cdb()
+        })
+    }
+
+    /// Fills the buffer with one command for each piece. Only a reader without a right may pass
+    /// over attentions.
+    fn read_in_pieces(
+        &self,
+        buffer: &mut [u8],
+        right: Option<&Right>,
+        command: impl Fn(Range<usize>) -> Cdb,
+    ) -> io::Result<()> {
+        let Shared { reads, bound, .. } = &*self.shared;
+        let mut attentions = if right.is_some() { 1 } else { ATTENTIONS_MAX };
+        let (mut done, mut progress_at) = (0, Instant::now());
+        while done < buffer.len() {
+            // Threads that read ahead wait here, and then use the size that the last command has left.
+            let mut device = lock(&self.shared.device);
+            let step = lock(reads).bytes().min(buffer.len() - done);
+            let (cdb, piece) = (command(done..done + step), &mut buffer[done..done + step]);
+            let began = Instant::now();
+            let sent = send(&mut **device, "READ", &cdb, Data::In(piece), *bound);
+            let failure = match sent {
+                Ok(moved) if moved == step => {
+                    lock(reads).took(step, began.elapsed());
+                    (done, progress_at) = (done + step, Instant::now());
+                    continue;
+                }
+                Ok(moved) => {
+                    let why = format!("READ: {moved} of {step} bytes have arrived");
+                    return Err(io::Error::new(io::ErrorKind::NotConnected, why));
+                }
+                Err(failure) => failure,
             };
-            let may_be_shorter = most.min(buffer.len()) > TRANSFER_BYTES_MAX;
-            if !(may_be_shorter && read.as_ref().is_err_and(is_refused)) {
-                return read;
+            match failure.cause {
+                Cause::Attention if attentions > 1 => attentions -= 1,
+                Cause::InvalidField | Cause::NotSent
+                    if lock(reads).refused(step, TRANSFER_BYTES_MAX) => {}
+                Cause::TimedOut | Cause::Unavailable | Cause::NotSent => {
+                    if failure.cause == Cause::TimedOut && lock(reads).timed_out(step) {
+                        progress_at = Instant::now();
+                    }
+                    if progress_at.elapsed() >= READ_PATIENCE {
+                        return Err(failure.into());
+                    }
+                    std::thread::sleep(READ_PAUSE);
+                    if right.is_some_and(|right| !right.is_proved_again()) {
+                        return Err(failure.into());
+                    }
+                }
+                Cause::Attention
+                | Cause::InvalidField
+                | Cause::Medium
+                | Cause::Conflict
+                | Cause::Other => return Err(failure.into()),
             }
-            let less = (most / 4).max(TRANSFER_BYTES_MAX);
-            self.shared.read_bytes_max.store(less, Ordering::Release);
+        }
+        Ok(())
+    }
+}
+
+/// For the cluster service.
+#[cfg(feature = "cluster")]
+impl Lun {
+    pub(crate) fn is_hosted(&self) -> bool {
+        self.shared.is_hosted
+    }
+
+    /// Sizes its reads so that they do not delay other commands that have this time limit.
+    pub(crate) fn pace_for(&self, bound: Duration) {
+        lock(&self.shared.reads).set_bound(bound);
+    }
+
+    /// Sends one command that changes nothing, and returns the length of its answer. None if it has
+    /// failed. An attention is an error, which an owner must not pass over.
+    pub(crate) fn ask(
+        &self,
+        cdb: &Cdb,
+        answer: &mut [u8],
+        bound: Duration,
+    ) -> io::Result<Option<usize>> {
+        let mut device = lock(&self.shared.device);
+        match send(&mut **device, "READ", cdb, Data::In(answer), bound) {
+            Err(failure) if failure.cause == Cause::Attention => Err(failure.into()),
+            sent => Ok(sent.ok()),
         }
     }
 
-    fn read_by(
+    /// Fetches a long answer as an owner reads blocks, with this command for each piece of it.
+    pub(crate) fn fetch(
         &self,
-        most: usize,
-        offset: u64,
-        buffer: &mut [u8],
-        mut tries: usize,
+        answer: &mut [u8],
+        command: impl Fn(Range<usize>) -> Cdb,
     ) -> io::Result<()> {
-        let length = buffer.len();
-        self.transfer(offset, length, most, |device, range, at, step| {
-            let command = Command::Read {
-                range,
-                access: Access::default(),
-            };
-            loop {
-                let part = &mut buffer[at..at + step];
-                let completion = send(device, &command, Data::In(part), self.shared.bound)?;
-                if completion.status == Status::GOOD && completion.transferred == step {
-                    return Ok(());
-                }
-                tries -= 1;
-                if tries == 0 || !is_attention(&completion) {
-                    return Err(refused(&command, &completion));
-                }
-            }
-        })
+        self.read_in_pieces(answer, Some(&Right::Unfenced), command)
     }
 }
 
@@ -308,6 +385,8 @@ pub struct LunStorage {
     right: Right,
     /// A command went wrong: nothing more is sent.
     ended: Arc<AtomicBool>,
+    /// A hosted disk has answered a write since the last flush, so it has flushed already.
+    is_flushed: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug)]
@@ -325,6 +404,22 @@ impl Right {
         ownership.check_before_write().map_err(fenced)?;
         Ok(bound.min(ownership.proved_until().saturating_since(now())))
     }
+
+    /// Waits for the next clean round, which a slow read on the same session may have delayed.
+    /// False if the proof ends first, or the disk has to be taken again.
+    fn is_proved_again(&self) -> bool {
+        let Self::Owned(ownership) = self else {
+            return true;
+        };
+        let seen = ownership.proved_until();
+        while ownership.check().is_ok() {
+            if ownership.proved_until() > seen {
+                return true;
+            }
+            std::thread::sleep(READ_PAUSE);
+        }
+        false
+    }
 }
 
 fn fenced(why: Fenced) -> io::Error {
@@ -337,53 +432,62 @@ impl LunStorage {
             lun,
             right,
             ended: Arc::default(),
+            is_flushed: Arc::default(),
         }
+    }
+
+    fn check_whole(&self) -> io::Result<()> {
+        if self.ended.load(Ordering::Acquire) {
+            let why = "a command before met an attention or an error: ownership and log are to be verified first";
+            return Err(io::Error::new(io::ErrorKind::NotConnected, why));
+        }
+        Ok(())
     }
 
     /// Does it unless something went wrong before, and remembers whether it does now.
-    fn once_whole<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        if self.ended.load(Ordering::Acquire) {
-            let why = "a command before met an attention or an error: ownership and log are to be verified first";
-            return Err(io::Error::other(why));
-        }
-        let done = act();
-        if done.is_err() {
-            self.ended.store(true, Ordering::Release);
-        }
-        done
+    fn once_whole(&self, act: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.check_whole()?;
+        act().inspect_err(|_| self.ended.store(true, Ordering::Release))
     }
 
     fn flush_all(&self) -> io::Result<()> {
+        let mut device = lock(&self.lun.shared.device);
         let bound = self.right.bound(self.lun.shared.bound)?;
+        if self.is_flushed.swap(false, Ordering::AcqRel) {
+            return Ok(());
+        }
         let command = Command::SynchronizeCache {
             range: BlockRange::new(0, 0),
             immediate: false,
         };
-        let mut device = self
-            .lun
-            .shared
-            .device
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        good(&command, &send(&mut **device, &command, Data::None, bound)?)
+        let (name, cdb) = (command.name(), command.cdb());
+        send(&mut **device, name, &cdb, Data::None, bound)?;
+        Ok(())
     }
 
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let length = bytes.len();
-        self.lun.transfer(
-            offset,
-            length,
-            TRANSFER_BYTES_MAX,
-            |device, range, at, step| {
-                let bound = self.right.bound(self.lun.shared.bound)?;
-                let access = Access::default();
-                let command = Command::Write { range, access };
-                good(
-                    &command,
-                    &send(device, &command, Data::Out(&bytes[at..at + step]), bound)?,
-                )
-            },
-        )
+    fn write(&self, mut offset: u64, mut bytes: &[u8]) -> io::Result<()> {
+        let shared = &*self.lun.shared;
+        self.lun.check_range(offset, bytes.len())?;
+        let mut device = lock(&shared.device);
+        while !bytes.is_empty() {
+            let step = lock(&shared.writes).bytes().min(bytes.len());
+            let (piece, rest) = bytes.split_at(step);
+            let bound = self.right.bound(shared.bound)?;
+            let (range, access) = (self.lun.blocks(offset, step), Access::default());
+            let command = Command::Write { range, access };
+            let (name, cdb, began) = (command.name(), command.cdb(), Instant::now());
+            if let Err(failure) = send(&mut **device, name, &cdb, Data::Out(piece), bound) {
+                // It is never repeated, but the next claim writes smaller pieces.
+                if failure.cause == Cause::TimedOut {
+                    lock(&shared.writes).timed_out(step);
+                }
+                return Err(failure.into());
+            }
+            lock(&shared.writes).took(step, began.elapsed());
+            self.is_flushed.store(shared.is_hosted, Ordering::Release);
+            (offset, bytes) = (offset + step as u64, rest);
+        }
+        Ok(())
     }
 }
 
@@ -397,12 +501,15 @@ impl Storage for LunStorage {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let ended = self.ended.load(Ordering::Acquire);
-        let read = self.once_whole(|| self.lun.read(offset, buffer, 1));
-        if read.is_err() && !ended {
+        self.check_whole()?;
+        let read = self.lun.read(offset, buffer, Some(&self.right));
+        read.inspect_err(|error| {
             self.lun.has_arrived.store(true, Ordering::Release);
-        }
-        read
+            // A damaged block says nothing about the reservation, and the log reads around it.
+            if error.kind() != io::ErrorKind::InvalidData {
+                self.ended.store(true, Ordering::Release);
+            }
+        })
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -443,7 +550,7 @@ impl Storage for LunReader {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, buffer, ATTENTIONS_MAX)
+        self.0.read(offset, buffer, None)
     }
 
     fn remember(&self, read: Vec<(u64, Vec<u8>)>) {
@@ -463,51 +570,20 @@ impl Storage for LunReader {
     }
 }
 
+/// Sends one command, and returns how many bytes it has moved.
 fn send(
     device: &mut dyn Device,
-    command: &Command,
+    name: &str,
+    cdb: &Cdb,
     data: Data<'_>,
     bound: Duration,
-) -> io::Result<Completion> {
-    let sent = device.execute(&command.cdb(), data, bound);
-    sent.map_err(|error| {
-        let kind = match error {
-            DeviceError::NotSent(_) => io::ErrorKind::InvalidInput,
-            DeviceError::TimedOut | DeviceError::Transport(_) => io::ErrorKind::Other,
-        };
-        io::Error::new(kind, format!("{}: {error}", command.name()))
-    })
-}
-
-fn good(command: &Command, completion: &Completion) -> io::Result<()> {
-    if completion.status == Status::GOOD {
-        Ok(())
-    } else {
-        Err(refused(command, completion))
+) -> Result<usize, Failure> {
+    match device.execute(cdb, data, bound) {
+        Ok(completion) if completion.status == Status::GOOD => Ok(completion.transferred),
+        Ok(completion) => Err(Failure::refused(name, &completion)),
+        Err(error) => Err(Failure::unanswered(name, &error)),
     }
 }
 
-fn is_attention(completion: &Completion) -> bool {
-    completion
-        .sense
-        .as_ref()
-        .is_some_and(|sense| sense.key == UNIT_ATTENTION)
-}
-
-fn refused(command: &Command, completion: &Completion) -> io::Error {
-    let sense = completion
-        .sense
-        .as_ref()
-        .map_or_else(String::new, |sense| format!(", {sense}"));
-    let kind = if completion.status == Status::RESERVATION_CONFLICT {
-        io::ErrorKind::PermissionDenied
-    } else if (completion.sense.as_ref()).is_some_and(Sense::is_invalid_field) {
-        io::ErrorKind::Unsupported
-    } else {
-        io::ErrorKind::Other
-    };
-    io::Error::new(
-        kind,
-        format!("{}: {}{sense}", command.name(), completion.status),
-    )
-}
+#[cfg(test)]
+mod tests;

@@ -272,6 +272,9 @@ pub(super) fn failure(place: &Where, disk: &str, error: &LogError) -> Failure {
                 quoted(&place)
             ),
         ),
+        LogError::Open(error) if error.is_inconclusive() => {
+            (Exit::Unknown, crate::log::READ_AGAIN.to_owned())
+        }
         LogError::Open(error) => match error {
             OpenError::NotALog => (Exit::NoSuch, format!("qctl log create {}", quoted(&place))),
             OpenError::NewerFormat { .. } => (Exit::Unsupported, "use a newer qctl".to_owned()),

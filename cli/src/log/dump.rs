@@ -60,9 +60,13 @@ impl Args {
         }
         let (_, storage) = place::open(&self.path, context)?;
         let wanted = Lsn(self.from)..Lsn(self.to.saturating_add(1));
-        let items = dump(&storage, wanted).map_err(|error| failure::of_open(&self.path, &error))?;
+        let storage = qlog::storage::CheckedReads::new(&storage);
+        let failed = |error| failure::of_open(&self.path, &error);
+        let items = dump(&storage, wanted);
+        let items = storage.check().and(items).map_err(failed)?;
         let (mut damaged, mut is_empty) = (0_u64, true);
         for item in items {
+            storage.check().map_err(failed)?;
             is_empty = false;
             damaged += u64::from(matches!(item, Item::Damage { .. }));
             context.output.event(&Dumped {
@@ -73,6 +77,7 @@ impl Args {
                 return Ok(Exit::Done);
             }
         }
+        storage.check().map_err(failed)?;
         if is_empty {
             context.output.message("there is no record to show");
         }

@@ -6,6 +6,10 @@ use qlog::{CreateError, OpenError, SalvageError};
 use std::io;
 use std::path::Path;
 
+/// The next step after a read that says nothing about the log.
+pub(crate) const READ_AGAIN: &str =
+    "nothing was changed; check the disk's load, path and reservation, then repeat the command";
+
 /// A file or a device that cannot be opened, read or written.
 pub(super) fn of_io(path: &Path, what: &str, error: &io::Error) -> Failure {
     let message = format!("{}: cannot {what}: {error}", path.display());
@@ -56,6 +60,7 @@ fn of_kind(error: &io::Error) -> (Exit, &'static str) {
 pub(super) fn of_open(path: &Path, error: &OpenError) -> Failure {
     let name = path.display();
     let (exit, next) = match error {
+        _ if error.is_inconclusive() => (Exit::Unknown, READ_AGAIN.to_owned()),
         OpenError::NotALog => (
             Exit::NoSuch,
             "check the name; `qctl log create` makes a log".to_owned(),
@@ -84,6 +89,11 @@ pub(super) fn of_open(path: &Path, error: &OpenError) -> Failure {
         ),
     };
     Failure::new(exit, format!("{name}: {error}"), next)
+}
+
+/// After this error an inspection has no part to describe.
+pub(super) fn leaves_nothing_to_show(error: &OpenError) -> bool {
+    error.is_inconclusive() || matches!(error, OpenError::NotALog | OpenError::NewerFormat { .. })
 }
 
 /// Why no log was made.

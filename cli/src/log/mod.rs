@@ -29,6 +29,8 @@ mod unit;
 mod verify;
 pub(crate) mod view;
 
+pub(crate) use failure::READ_AGAIN;
+
 use crate::Context;
 use crate::exit::{Exit, Failure};
 

@@ -156,14 +156,20 @@ pub(super) struct Walked {
 }
 
 /// Reads all of a log once, and maps it into memory.
-pub(super) fn walk(path: &Path, storage: &dyn Storage, progress: &mut dyn FnMut(u64)) -> Walked {
-    let all_readable = is_readable(storage, progress);
+pub(super) fn walk(
+    path: &Path,
+    storage: &impl Storage,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Walked, qlog::OpenError> {
+    let storage = qlog::storage::CheckedReads::new(storage);
+    let all_readable = is_readable(&storage, progress);
+    storage.check()?;
     let maps = all_readable && !unit::is_one(path);
     let mapped = maps.then(|| Mapped::open(path).ok()).flatten();
-    Walked {
+    Ok(Walked {
         all_readable,
         mapped,
-    }
+    })
 }
 
 fn is_readable(storage: &dyn Storage, progress: &mut dyn FnMut(u64)) -> bool {

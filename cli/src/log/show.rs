@@ -6,7 +6,6 @@ use super::view::{self, Verdict};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, Report, STRONG};
-use qlog::OpenError;
 use qlog::inspect::{Inspection, inspect};
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -36,10 +35,8 @@ impl Args {
             .refused
             .as_ref()
             .map(|error| failure::of_open(&self.path, error));
-        let nothing_to_show = matches!(
-            inspection.refused,
-            Some(OpenError::NotALog | OpenError::NewerFormat { .. })
-        );
+        let nothing_to_show =
+            (inspection.refused.as_ref()).is_some_and(failure::leaves_nothing_to_show);
         let shown = Shown { place, inspection };
         match refusal {
             None => {

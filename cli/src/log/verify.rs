@@ -7,7 +7,6 @@ use super::view::{self, Verdict};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{GOOD, Report, STRONG};
-use qlog::OpenError;
 use qlog::Storage;
 use qlog::inspect::{Inspection, Part, inspect};
 use serde_json::{Value, json};
@@ -24,7 +23,8 @@ a bad sector is a verdict and not the end of the program.
 A verdict is good, degraded (something is damaged, and something else serves:
 nothing is lost), or corrupt (something that was acknowledged is damaged), with
 the range of bytes and what to do. Ends with 0 for good and degraded, with 36
-for corrupt.
+for corrupt. If reads time out or are refused there is no verdict, and it ends
+with 112.
 
 Examples:
   qctl log verify /var/lib/quorum.log
@@ -40,8 +40,9 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let (place, storage) = place::open(&self.path, context)?;
         let bar = Bar::new(context, "reading", place.bytes);
-        let walked = place::walk(&self.path, &*storage, &mut |done| bar.at(done, place.bytes));
+        let walked = place::walk(&self.path, &storage, &mut |done| bar.at(done, place.bytes));
         drop(bar);
+        let walked = walked.map_err(|error| failure::of_open(&self.path, &error))?;
         let bar = Bar::new(context, "verifying", place.bytes);
         let mut progress = |done, total| bar.at(done, total);
         let inspection = match &walked.mapped {
@@ -50,8 +51,10 @@ impl Args {
             Some(_) | None => inspect(&storage, &mut progress),
         };
         drop(bar);
-        if let Some(error @ (OpenError::NotALog | OpenError::NewerFormat { .. })) =
-            &inspection.refused
+        if let Some(error) = inspection
+            .refused
+            .as_ref()
+            .filter(|error| failure::leaves_nothing_to_show(error))
         {
             return Err(failure::of_open(&self.path, error));
         }

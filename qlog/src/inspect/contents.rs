@@ -9,7 +9,7 @@ use crate::ids::Lsn;
 use crate::layout::CATALOGUES;
 use crate::recover::state::{read_catalogue, read_object};
 use crate::recover::{Frame, heads, roots};
-use crate::storage::Storage;
+use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{CatalogueRef, Superblock};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -161,6 +161,13 @@ pub enum Which<'a> {
 /// When there is no superblock that counts, or what is wanted is damaged, cannot be read, or may have been replaced by a
 /// newer one that is lost.
 pub fn extract<S: Storage>(
+    storage: &S,
+    which: Which<'_>,
+) -> Result<Option<(Lsn, Vec<u8>)>, OpenError> {
+    CheckedReads::pass(storage, |storage| read_content(storage, which))
+}
+
+fn read_content<S: Storage>(
     storage: &S,
     which: Which<'_>,
 ) -> Result<Option<(Lsn, Vec<u8>)>, OpenError> {

@@ -93,7 +93,8 @@ struct Pending {
 }
 
 /// The items of a log from the record `wanted.start` on and before `wanted.end`, in order. Memory is bounded by a
-/// segment's window and one frame.
+/// segment's window and one frame. Pass [`crate::storage::CheckedReads`] and check it after each
+/// item, or a read that has timed out appears as damage.
 ///
 /// # Errors
 /// When there is no superblock that counts.

@@ -37,7 +37,7 @@ use crate::guards::Guards;
 use crate::ids::{Epoch, LogId, Lsn};
 use crate::layout::Format;
 use crate::recover::{Frame, Note, open};
-use crate::storage::Storage;
+use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, Parked};
 use watched::Watched;
 
@@ -96,8 +96,20 @@ pub struct Description {
     pub chunks: Chunks,
 }
 
-/// Looks at a region.
+/// Looks at a region. If [`Inspection::refused`] is [inconclusive](OpenError::is_inconclusive),
+/// no part is described.
 pub fn inspect<S: Storage>(storage: &S, progress: Progress<'_>) -> Inspection {
+    let checked = CheckedReads::pass(storage, |storage| Ok(describe(storage, progress)));
+    checked.unwrap_or_else(|error| Inspection {
+        storage_bytes: storage.region_bytes(),
+        superblocks: Vec::new(),
+        log: None,
+        refused: Some(error),
+        notes: Vec::new(),
+    })
+}
+
+fn describe<S: Storage>(storage: &S, progress: Progress<'_>) -> Inspection {
     let watched = Watched::new(storage, progress);
     let storage = &watched;
     let found = superblocks::look(&storage);

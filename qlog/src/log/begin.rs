@@ -126,6 +126,57 @@ impl<S: Storage> Recovered<S> {
         })
     }
 
+    /// What was read may still be in the disk's cache, when the last owner was killed under its write. The superblock
+    /// will say that it is there, so it has to be on the medium before. It is when something was sent after it: a seal, the
+    /// mark of a clean end, or a claim.
+    fn keep_what_was_read(&self) -> Result<(), ClaimError> {
+        if !self.is_last_unproved {
+            return Ok(());
+        }
+        self.storage.flush().map_err(|source| ClaimError::Io {
+            what: "flush",
+            offset: 0,
+            source,
+        })
+    }
+
+    fn write_claim(&self, superblock: &Superblock) -> Result<(), ClaimError> {
+        let (layout, guards) = (&self.shared.layout, self.shared.guards);
+        let written = superblocks::write(&self.storage, layout, superblock, guards);
+        written.map_err(|(offset, source)| ClaimError::Io {
+            what: "write the claim",
+            offset,
+            source,
+        })
+    }
+
+    /// Reads all superblocks back once: is each copy of the claim there, and is there no newer one?
+    fn look_up_claim(&self, superblock: &Superblock) -> Result<(), ClaimError> {
+        let (storage, layout, guards) = (&self.storage, &self.shared.layout, self.shared.guards);
+        let failed = |(offset, source)| ClaimError::Io {
+            what: "read the claim back",
+            offset,
+            source,
+        };
+        let found = superblocks::look(storage, layout, guards)
+            .map_err(|why| failed((0, std::io::Error::other(why))))?;
+        if guards.on(Guard::ClaimReadBack) {
+            let newest = superblocks::newest(&found)
+                .map_err(|why| failed((0, std::io::Error::other(why))))?;
+            let is_overtaken =
+                (newest.epoch, newest.number) >= (superblock.epoch, superblock.number);
+            if newest != *superblock && is_overtaken {
+                return Err(ClaimError::Lost {
+                    epoch: newest.epoch,
+                    node: newest.owner.node,
+                });
+            }
+        }
+        superblocks::are_written(&found, layout, superblock, guards).map_err(failed)
+    }
+}
+
+impl<S> Recovered<S> {
     /// Where a claim would begin.
     pub(crate) fn next_start(&self) -> Option<Generation> {
         self.fresh_segment(&self.kept(), self.segments_of_the_last_owner())
@@ -174,53 +225,5 @@ impl<S: Storage> Recovered<S> {
         is_possible
             .then(|| layout.next_generation(above, kept | of_the_last))
             .flatten()
-    }
-
-    /// What was read may still be in the disk's cache, when the last owner was killed under its write. The superblock
-    /// will say that it is there, so it has to be on the medium before. It is when something was sent after it: a seal, the
-    /// mark of a clean end, or a claim.
-    fn keep_what_was_read(&self) -> Result<(), ClaimError> {
-        if !self.is_last_unproved {
-            return Ok(());
-        }
-        self.storage.flush().map_err(|source| ClaimError::Io {
-            what: "flush",
-            offset: 0,
-            source,
-        })
-    }
-
-    fn write_claim(&self, superblock: &Superblock) -> Result<(), ClaimError> {
-        let (layout, guards) = (&self.shared.layout, self.shared.guards);
-        let written = superblocks::write(&self.storage, layout, superblock, guards);
-        written.map_err(|(offset, source)| ClaimError::Io {
-            what: "write the claim",
-            offset,
-            source,
-        })
-    }
-
-    /// Reads all superblocks back once: is each copy of the claim there, and is there no newer one?
-    fn look_up_claim(&self, superblock: &Superblock) -> Result<(), ClaimError> {
-        let (storage, layout, guards) = (&self.storage, &self.shared.layout, self.shared.guards);
-        let failed = |(offset, source)| ClaimError::Io {
-            what: "read the claim back",
-            offset,
-            source,
-        };
-        let found = superblocks::look(storage, layout, guards);
-        if guards.on(Guard::ClaimReadBack) {
-            let newest = superblocks::newest(&found)
-                .map_err(|why| failed((0, std::io::Error::other(why))))?;
-            let is_overtaken =
-                (newest.epoch, newest.number) >= (superblock.epoch, superblock.number);
-            if newest != *superblock && is_overtaken {
-                return Err(ClaimError::Lost {
-                    epoch: newest.epoch,
-                    node: newest.owner.node,
-                });
-            }
-        }
-        superblocks::are_written(&found, layout, superblock, guards).map_err(failed)
     }
 }

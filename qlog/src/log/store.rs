@@ -15,7 +15,7 @@ use crate::guards::Guard;
 use crate::ids::{Generation, Lsn};
 use crate::layout::{MAX_OBJECTS, RingSet};
 use crate::recover::state;
-use crate::storage::Storage;
+use crate::storage::{CheckedReads, Storage};
 use crate::sum::Sums;
 use crate::superblock::{CatalogueRef, Extent, Superblock};
 use crate::words::{round_up, small};
@@ -106,7 +106,11 @@ impl<S: Storage> Log<S> {
     pub fn object(&self, name: &str) -> Result<Option<Vec<u8>>, OpenError> {
         let roots = self.lock_roots();
         let object = roots.catalogue.objects.get(name);
-        let read = |object| state::read_object(&self.storage, &self.shared, object, "an object");
+        let read = |object| {
+            CheckedReads::pass(&self.storage, |storage| {
+                state::read_object(storage, &self.shared, object, "an object")
+            })
+        };
         let bytes = object.map(read).transpose()?;
         Ok(bytes.map(|bytes| bytes.to_vec()))
     }
@@ -126,8 +130,8 @@ impl<S: Storage> Log<S> {
         let roots = self.lock_roots();
         self.usable(&self.lock())?;
         self.prove()?;
-        self.see_claim().map_err(|why| self.fail(why, false))?;
-        self.recheck_owner(&roots)?;
+        let seen = self.see_claim().map_err(|why| self.fail(why, false))?;
+        self.recheck_owner(&roots, seen)?;
         self.begin_epoch()?;
         Ok(roots)
     }
@@ -192,6 +196,9 @@ impl<S: Storage> Log<S> {
         };
         if self.shared.guards.on(Guard::ReadBack) {
             let back = state::read_object(&self.storage, &self.shared, &object, what);
+            if let Err(error @ OpenError::Read { .. }) = &back {
+                return Err(self.fail(error.to_string(), false));
+            }
             if !back.is_ok_and(|back| *back == *bytes) {
                 return Err(self.fail(
                     format!("{what} does not read back as it was written"),
@@ -224,6 +231,9 @@ impl<S: Storage> Log<S> {
         self.flush("a catalogue")?;
         if self.shared.guards.on(Guard::ReadBack) {
             let back = state::read_catalogue(&self.storage, &self.shared, reference);
+            if let Err(error @ OpenError::Read { .. }) = &back {
+                return Err(self.fail(error.to_string(), false));
+            }
             if !back.is_ok_and(|back| back == catalogue) {
                 return Err(self.fail(
                     "a catalogue does not read back as it was written".into(),

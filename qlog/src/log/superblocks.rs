@@ -2,12 +2,12 @@
 
 use super::{Log, Roots};
 use crate::buffer::Aligned;
-use crate::error::WriteError;
+use crate::error::{OpenError, WriteError};
 use crate::guards::{Guard, Guards};
 use crate::ids::Epoch;
 use crate::layout::{BANKS, Layout, SUPERBLOCK_BYTES};
 use crate::recover::roots::{self, Place};
-use crate::storage::Storage;
+use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Parsed, Superblock};
 use std::io;
 use std::sync::PoisonError;
@@ -23,7 +23,7 @@ pub(super) fn replace<S: Storage>(
     if !guards.on(Guard::ReadBack) {
         return Ok(());
     }
-    let found = look(storage, layout, guards);
+    let found = look(storage, layout, guards).map_err(|why| (0, io::Error::other(why)))?;
     are_written(&found, layout, superblock, guards)
 }
 
@@ -62,14 +62,15 @@ fn places(layout: &Layout, superblock: &Superblock, guards: Guards) -> [u64; 2] 
 }
 
 /// All places as they are on the medium, in one look.
-pub(super) fn look<S: Storage>(storage: &S, layout: &Layout, guards: Guards) -> Vec<Place> {
-    let format = layout.format();
-    roots::read_of(
-        storage,
-        format.superblock_place(),
-        layout.region_bytes(),
-        guards,
-    )
+pub(super) fn look<S: Storage>(
+    storage: &S,
+    layout: &Layout,
+    guards: Guards,
+) -> Result<Vec<Place>, OpenError> {
+    let (place, region) = (layout.format().superblock_place(), layout.region_bytes());
+    CheckedReads::pass(storage, |storage| {
+        Ok(roots::read_of(storage, place, region, guards))
+    })
 }
 
 /// Is each copy there? One that did not arrive would leave the root of the log on one leg without a word.
@@ -131,26 +132,32 @@ impl<S: Storage> Log<S> {
     }
 
     /// Looks whether the claim is there, unless that was seen before: in both copies, before there is more than one frame
-    /// that depends on it.
-    pub(super) fn see_claim(&self) -> Result<(), String> {
+    /// that depends on it. Returns the places if it has read them.
+    pub(super) fn see_claim(&self) -> Result<Option<Vec<Place>>, String> {
         let mut unseen = self.unseen.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(claim) = &*unseen else {
-            return Ok(());
+            return Ok(None);
         };
         let (layout, guards) = (self.layout(), self.shared.guards);
-        let found = look(&self.storage, layout, guards);
+        let found = look(&self.storage, layout, guards).map_err(|why| why.to_string())?;
         are_written(&found, layout, claim, guards)
             .map_err(|(at, error)| format!("reading the claim at byte {at} back: {error}"))?;
         *unseen = None;
-        Ok(())
+        Ok(Some(found))
     }
 
-    /// Is the newest superblock still this handle's?
-    pub(super) fn recheck_owner(&self, roots: &Roots) -> Result<(), WriteError> {
+    /// Is the newest superblock still this handle's? `seen` are the places, if they were just read.
+    pub(super) fn recheck_owner(
+        &self,
+        roots: &Roots,
+        seen: Option<Vec<Place>>,
+    ) -> Result<(), WriteError> {
         if !self.shared.guards.on(Guard::OwnerRecheck) {
             return Ok(());
         }
-        let found = look(&self.storage, self.layout(), self.shared.guards);
+        let read = || look(&self.storage, self.layout(), self.shared.guards);
+        let found = seen.map_or_else(read, Ok);
+        let found = found.map_err(|why| self.fail(why.to_string(), false))?;
         let found = newest(&found).map_err(|why| self.fail(why, false))?;
         if found.incarnation == self.incarnation && found.number == roots.superblock.number {
             return Ok(());

@@ -6,7 +6,7 @@
 use super::{Frame, Note, roots, state};
 use crate::error::OpenError;
 use crate::guards::Guards;
-use crate::storage::Storage;
+use crate::storage::{CheckedReads, Storage};
 use crate::superblock::Superblock;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,6 +18,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// # Errors
 /// [`OpenError`]; nothing depends on it.
 pub fn look_ahead<S: Storage>(storage: &S) -> Result<(), OpenError> {
+    CheckedReads::pass(storage, remember_checkpoint)
+}
+
+fn remember_checkpoint<S: Storage>(storage: &S) -> Result<(), OpenError> {
     let superblock = roots::newest(storage, Guards::ALL_ON, &mut Vec::new())?;
     let shared = Frame::of(&superblock, Guards::ALL_ON);
     let mut notes = Vec::new();

@@ -9,6 +9,7 @@
 //! Invariants:
 //! * the records are those from the checkpoint on, without a gap, up to the last that may have been acknowledged;
 //! * what was surely acknowledged and is not there is an error, never a shorter log;
+//! * only a medium error counts as an unreadable block; any other failed read makes the whole attempt inconclusive;
 //! * what is damaged but covered by the checkpoint, or a single bit, is a [`Note`].
 
 mod ahead;
@@ -17,6 +18,7 @@ mod cursor;
 mod early;
 pub(crate) mod heads;
 mod held;
+mod outline;
 pub(crate) mod reader;
 pub(crate) mod roots;
 pub(crate) mod state;
@@ -33,7 +35,7 @@ use crate::guards::Guard;
 use crate::guards::Guards;
 use crate::ids::{Epoch, Generation, LogId, Lsn};
 use crate::layout::Layout;
-use crate::storage::Storage;
+use crate::storage::{CheckedReads, Storage};
 use crate::sum::Seed;
 use crate::superblock::{Cluster, Extent, Parked, Superblock};
 use held::Held;
@@ -244,7 +246,9 @@ pub struct Root {
 /// # Errors
 /// [`OpenError`], but never for damage of the log itself.
 pub fn peek<S: Storage>(storage: &S) -> Result<Root, OpenError> {
-    let superblock = roots::newest(storage, Guards::ALL_ON, &mut Vec::new())?;
+    let superblock = CheckedReads::pass(storage, |storage| {
+        roots::newest(storage, Guards::ALL_ON, &mut Vec::new())
+    })?;
     Ok(Root {
         id: superblock.id,
         epoch: superblock.epoch,
@@ -293,17 +297,29 @@ fn read<S: Storage>(
     guards: Guards,
     all_heads: bool,
 ) -> Result<Recovered<S>, OpenError> {
+    let found = CheckedReads::pass(&storage, |storage| {
+        read_checked(storage, replay, guards, all_heads)
+    })?;
+    Ok(found.on(storage))
+}
+
+fn read_checked<S: Storage>(
+    storage: &S,
+    replay: &mut dyn Replay,
+    guards: Guards,
+    all_heads: bool,
+) -> Result<Recovered<()>, OpenError> {
     let mut notes = Vec::new();
-    let superblock = roots::newest(&storage, guards, &mut notes)?;
+    let superblock = roots::newest(storage, guards, &mut notes)?;
     let shared = Frame::of(&superblock, guards);
     // Where superblocks are damaged, the newest ones may be lost.
     let all_heads = all_heads || !notes.is_empty();
     let read_heads = || {
         let mut held = Held::default();
         let heads = if all_heads {
-            heads::read_heads(&storage, &shared)
+            heads::read_heads(storage, &shared)
         } else {
-            heads::that_matter(&storage, &shared, &superblock, &mut held)
+            heads::that_matter(storage, &shared, &superblock, &mut held)
         };
         (heads, held)
     };
@@ -315,7 +331,7 @@ fn read<S: Storage>(
             let builder = std::thread::Builder::new().name("qlog-read-heads".into());
             builder.spawn_scoped(scope, read_heads).ok()
         });
-        let found = early::load(&storage, &shared, &superblock, &mut notes)?;
+        let found = early::load(storage, &shared, &superblock, &mut notes)?;
         if let Some((upto, bytes)) = &found.state {
             replay.checkpoint(*upto, bytes);
         }
@@ -327,7 +343,7 @@ fn read<S: Storage>(
     })?;
     let (checkpoint, spare) = found.state.unwrap_or_default();
     let chain = chain::walk(
-        &held.before(&storage),
+        &held.before(storage),
         &shared,
         &superblock,
         checkpoint,
@@ -337,7 +353,7 @@ fn read<S: Storage>(
         spare,
     )?;
     let recovered = Recovered {
-        storage,
+        storage: (),
         shared,
         superblock,
         catalogue: found.catalogue,
@@ -350,7 +366,7 @@ fn read<S: Storage>(
         is_last_unproved: chain.is_last_unproved,
         notes,
     };
-    recovered.look_for_the_next_epoch(&held)?;
+    recovered.look_for_the_next_epoch(&held.before(storage))?;
     Ok(recovered)
 }
 
@@ -449,28 +465,51 @@ impl<S> Recovered<S> {
     }
 }
 
-impl<S: Storage> Recovered<S> {
+impl Recovered<()> {
+    fn on<S>(self, storage: S) -> Recovered<S> {
+        Recovered {
+            storage,
+            shared: self.shared,
+            superblock: self.superblock,
+            catalogue: self.catalogue,
+            newest_served: self.newest_served,
+            extents: self.extents,
+            last: self.last,
+            highest: self.highest,
+            next: self.next,
+            checkpoint: self.checkpoint,
+            is_last_unproved: self.is_last_unproved,
+            notes: self.notes,
+        }
+    }
+
     /// The next epoch begins the segment that a claim would begin now, and whoever writes that segment later is of a later
     /// epoch still. So one look there tells whether there was one, of which every superblock is lost.
-    fn look_for_the_next_epoch(&self, held: &Held) -> Result<(), OpenError> {
+    fn look_for_the_next_epoch(&self, storage: &impl Storage) -> Result<(), OpenError> {
         let Some(next) = self.next_start() else {
             return Ok(());
         };
         let index = self.shared.layout.ring_index(next);
-        let head = heads::read_head(&held.before(&self.storage), &self.shared, index);
+        let head = heads::read_head(storage, &self.shared, index);
         match heads::epoch_ahead(&self.shared, &self.superblock, &[head]) {
             Some(ahead) => Err(ahead.into()),
             None => Ok(()),
         }
     }
+}
 
+impl<S: Storage> Recovered<S> {
     /// A stored object; `None` when there is none of this name.
     ///
     /// # Errors
     /// When it is damaged or cannot be read.
     pub fn object(&self, name: &str) -> Result<Option<Vec<u8>>, OpenError> {
         let object = self.catalogue.objects.get(name);
-        let read = |object| state::read_object(&self.storage, &self.shared, object, "an object");
+        let read = |object| {
+            CheckedReads::pass(&self.storage, |storage| {
+                state::read_object(storage, &self.shared, object, "an object")
+            })
+        };
         let bytes = object.map(read).transpose()?;
         Ok(bytes.map(|bytes| bytes.to_vec()))
     }

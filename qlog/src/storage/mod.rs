@@ -4,6 +4,7 @@
 //! still be lost in a crash until a flush that began after it has returned; at a crash each sector of an
 //! unflushed write is whole, absent, garbage or unreadable, in any combination.
 
+mod checked;
 #[cfg(feature = "file")]
 mod claim;
 #[cfg(feature = "file")]
@@ -12,6 +13,8 @@ mod file;
 mod mapped;
 mod memory;
 
+pub use checked::CheckedReads;
+pub(crate) use checked::Inconclusive;
 #[cfg(feature = "file")]
 pub use file::{FileStorage, Method, Probed};
 #[cfg(feature = "file")]
@@ -33,7 +36,9 @@ pub trait Storage: Send + Sync {
     /// Reads from the medium, not from a cache that another node's writes pass by.
     ///
     /// # Errors
-    /// The operating system's, or a short read.
+    /// The operating system's, or a short read. An error of the storage's own with the kind
+    /// `InvalidData`, `UnexpectedEof` or `Other` states that the blocks are damaged. Use another
+    /// kind, such as `TimedOut`, for a failure that says nothing about them: see [`CheckedReads`].
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
     /// Writes. A short write is an error.

@@ -1,0 +1,104 @@
+//! The result of reading a log, without its records, as a few kilobytes.
+//!
+//! A machine next to the medium reads and verifies the log, and a distant owner claims it from
+//! that outline. An outline is never stored.
+//!
+//! ```text
+//!   fixed part │ superblock │ extents │ catalogue
+//! ```
+
+use super::{Frame, Recovered};
+use crate::catalogue::Catalogue;
+use crate::guards::Guards;
+use crate::ids::{Generation, Lsn};
+use crate::layout::SUPERBLOCK_BYTES;
+use crate::storage::Storage;
+use crate::superblock::{Extent, ExtentBytes, Parsed, Superblock};
+use crate::words::{Le32, Le64, small};
+use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
+
+const MAGIC: [u8; 8] = *b"QLOG-OL1";
+
+#[derive(Clone, Copy, Pod, Zeroable)]
+#[repr(C)]
+struct Fixed {
+    magic: [u8; 8],
+    last: Le64,
+    highest: Le64,
+    next: Le64,
+    checkpoint: Le64,
+    extents: Le32,
+    newest_served: u8,
+    is_last_unproved: u8,
+}
+
+impl<S: Storage> Recovered<S> {
+    /// What a claim needs to know about this log. It has no records, checkpoint or notes.
+    #[must_use]
+    pub fn outline(&self) -> Vec<u8> {
+        let fixed = Fixed {
+            magic: MAGIC,
+            last: Le64::new(self.last.0),
+            highest: Le64::new(self.highest.0),
+            next: Le64::new(self.next.0),
+            checkpoint: Le64::new(self.checkpoint.0),
+            extents: Le32::new(small(self.extents.len())),
+            newest_served: self.newest_served.into(),
+            is_last_unproved: self.is_last_unproved.into(),
+        };
+        let mut bytes = bytes_of(&fixed).to_vec();
+        bytes.extend(self.superblock.emit(0, Guards::ALL_ON));
+        for extent in &self.extents {
+            bytes.extend_from_slice(bytes_of(&extent.to_bytes()));
+        }
+        bytes.extend(self.catalogue.emit());
+        bytes
+    }
+
+    /// The log on this storage, from its [outline](Self::outline) and without a read. `None` if
+    /// the bytes are not an outline of a log that fits the storage.
+    ///
+    /// As with [`crate::open`], a claim is valid only if earlier owners were fenced before the log
+    /// was read.
+    pub fn from_outline(storage: S, outline: &[u8]) -> Option<Self> {
+        let (fixed, rest) = outline.split_at_checked(size_of::<Fixed>())?;
+        let fixed: Fixed = pod_read_unaligned(fixed);
+        let (superblock, rest) = rest.split_at_checked(SUPERBLOCK_BYTES)?;
+        let Parsed::Whole(superblock) = Superblock::parse(superblock, 0, Guards::ALL_ON) else {
+            return None;
+        };
+        let length = size_of::<ExtentBytes>().checked_mul(fixed.extents.get() as usize)?;
+        let (extents, catalogue) = rest.split_at_checked(length)?;
+        let extents = extents.chunks_exact(size_of::<ExtentBytes>());
+        let extents = extents.map(|bytes| pod_read_unaligned::<ExtentBytes>(bytes).value());
+        let shared = Frame::of(&superblock, Guards::ALL_ON);
+        let found = Self {
+            storage,
+            catalogue: Catalogue::parse(catalogue, &shared.layout)?,
+            shared,
+            superblock: *superblock,
+            newest_served: fixed.newest_served != 0,
+            extents: extents.collect(),
+            last: Generation(fixed.last.get()),
+            highest: Generation(fixed.highest.get()),
+            next: Lsn(fixed.next.get()),
+            checkpoint: Lsn(fixed.checkpoint.get()),
+            is_last_unproved: fixed.is_last_unproved != 0,
+            notes: Vec::new(),
+        };
+        (fixed.magic == MAGIC && found.is_possible()).then_some(found)
+    }
+
+    fn is_possible(&self) -> bool {
+        let format = self.superblock.format;
+        let fits = |extent: &Extent| extent.is_possible(format.segment_bytes);
+        self.storage.region_bytes() >= format.region_bytes
+            && self.storage.block_bytes() <= format.block_bytes
+            && self.extents.len() <= 2 * format.segments as usize
+            && self.extents.iter().all(fits)
+            && self.highest.is_possible()
+            && self.last <= self.highest
+            && self.next.is_possible()
+            && self.checkpoint < self.next
+    }
+}

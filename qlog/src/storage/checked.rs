@@ -1,0 +1,182 @@
+//! Separates damaged blocks from reads that failed for another reason.
+//!
+//! Recovery treats an unreadable block as evidence: of damage, or of a torn last write. That is
+//! right only for a medium error. After a timeout, a lost connection or a refusal the block may
+//! hold acknowledged records, so nothing may be concluded from that pass over the log.
+
+use super::Storage;
+use crate::buffer::Aligned;
+use crate::error::OpenError;
+use std::io::{self, ErrorKind};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// How often a read is repeated without progress. The storage limits the time of each attempt.
+const RETRIES_MAX: u32 = 8;
+const PAUSE: Duration = Duration::from_millis(25);
+
+/// Buffers of a storage start at multiples of this.
+const ALIGN: usize = 4096;
+
+const EIO: i32 = 5;
+/// What Linux reports for a medium error, a failed integrity check and a damaged file system:
+/// ENODATA, EBADMSG, EILSEQ and EUCLEAN.
+const MEDIUM_ERRORS: [i32; 4] = [61, 74, 84, 117];
+
+/// The source of an [`OpenError::Read`] that says nothing about the log.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}; this is no sign of damage, and the outcome is unknown until the log can be read")]
+pub(crate) struct Inconclusive(String);
+
+impl Inconclusive {
+    pub(crate) fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
+/// A read-only view of a storage for one pass over a log.
+///
+/// Reads that time out or lose their connection are repeated in smaller pieces. After the first
+/// failure that is not a medium error, every read fails at once and [`Self::check`] reports it.
+#[derive(Debug)]
+pub struct CheckedReads<'a, S> {
+    storage: &'a S,
+    /// An offset that has been read.
+    readable: OnceLock<u64>,
+    failure: OnceLock<(u64, ErrorKind, Inconclusive)>,
+}
+
+impl<'a, S: Storage> CheckedReads<'a, S> {
+    /// Begins a pass.
+    pub const fn new(storage: &'a S) -> Self {
+        Self {
+            storage,
+            readable: OnceLock::new(),
+            failure: OnceLock::new(),
+        }
+    }
+
+    /// Can the results of this pass be trusted?
+    ///
+    /// # Errors
+    /// An [inconclusive](OpenError::is_inconclusive) error. Discard what was derived from the reads.
+    pub fn check(&self) -> Result<(), OpenError> {
+        match self.failure.get() {
+            None => Ok(()),
+            Some((offset, kind, why)) => Err(OpenError::Read {
+                what: "the log",
+                offset: *offset,
+                source: io::Error::new(*kind, why.clone()),
+            }),
+        }
+    }
+
+    /// Runs a whole pass, and returns its result only if it can be trusted.
+    pub(crate) fn pass<T>(
+        storage: &'a S,
+        read: impl FnOnce(&Self) -> Result<T, OpenError>,
+    ) -> Result<T, OpenError> {
+        let checked = Self::new(storage);
+        let result = read(&checked);
+        checked.check().and(result)
+    }
+
+    fn read_with_retries(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let unit = ALIGN.max(self.storage.block_bytes() as usize);
+        let (mut done, mut piece, mut retries) = (0, buffer.len(), 0);
+        while done < buffer.len() {
+            let end = buffer.len().min(done + piece);
+            let at = offset.saturating_add(done as u64);
+            match self.storage.read_at(at, &mut buffer[done..end]) {
+                Ok(()) => (done, retries) = (end, 0),
+                Err(error) if is_transient(&error) && retries < RETRIES_MAX => {
+                    retries += 1;
+                    piece = (piece / 4 / unit).max(1) * unit;
+                    std::thread::sleep(PAUSE);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn is_medium_error(&self, error: &io::Error) -> bool {
+        match error.raw_os_error() {
+            // A device that has gone offline reports this for every block.
+            Some(EIO) => self.readable.get().is_none_or(|offset| {
+                let mut block = Aligned::zeroed(self.storage.block_bytes() as usize);
+                self.storage.read_at(*offset, &mut block).is_ok()
+            }),
+            Some(code) => MEDIUM_ERRORS.contains(&code),
+            None => {
+                let kinds = [
+                    ErrorKind::InvalidData,
+                    ErrorKind::UnexpectedEof,
+                    ErrorKind::Other,
+                ];
+                kinds.contains(&error.kind()) && Inconclusive::of(error).is_none()
+            }
+        }
+    }
+}
+
+fn is_transient(error: &io::Error) -> bool {
+    let kinds = [
+        ErrorKind::TimedOut,
+        ErrorKind::Interrupted,
+        ErrorKind::WouldBlock,
+        ErrorKind::BrokenPipe,
+        ErrorKind::ConnectionReset,
+        ErrorKind::ConnectionAborted,
+    ];
+    // An inner pass has used up its retries already.
+    kinds.contains(&error.kind()) && Inconclusive::of(error).is_none()
+}
+
+impl<S: Storage> Storage for CheckedReads<'_, S> {
+    fn region_bytes(&self) -> u64 {
+        self.storage.region_bytes()
+    }
+
+    fn block_bytes(&self) -> u32 {
+        self.storage.block_bytes()
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let (_, kind, why) = match self.failure.get() {
+            Some(failure) => failure,
+            None => match self.read_with_retries(offset, buffer) {
+                Ok(()) => {
+                    self.readable.get_or_init(|| offset);
+                    return Ok(());
+                }
+                Err(error) if self.is_medium_error(&error) => return Err(error),
+                Err(error) => self.failure.get_or_init(|| {
+                    let inner = Inconclusive::of(&error).cloned();
+                    let why = inner.unwrap_or_else(|| Inconclusive(error.to_string()));
+                    (offset, error.kind(), why)
+                }),
+            },
+        };
+        Err(io::Error::new(*kind, why.clone()))
+    }
+
+    fn write_at(&self, _offset: u64, _bytes: &[u8]) -> io::Result<()> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn remember(&self, read: Vec<(u64, Vec<u8>)>) {
+        self.storage.remember(read);
+    }
+
+    fn recall(&self, offset: u64, buffer: &mut [u8]) -> bool {
+        self.storage.recall(offset, buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests;

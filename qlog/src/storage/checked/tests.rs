@@ -1,0 +1,170 @@
+//! Every read of every pass over a whole log fails in turn, in ways that say nothing about it.
+
+use crate::inspect::inspect;
+use crate::storage::MemoryStorage;
+use crate::{
+    Claim, Cluster, Entry, Fencing, Format, Lsn, OpenError, Owner, Recovered, Replay, SalvageError,
+    Storage, create, open, peek, salvage,
+};
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+const REGION: usize = 1 << 20;
+
+/// Gets the number and length of a read, and may fail it.
+type Fault = Box<dyn Fn(usize, usize) -> Option<io::Error> + Send + Sync>;
+
+struct Faulty(Arc<MemoryStorage>, AtomicUsize, Fault);
+
+impl Storage for Faulty {
+    fn region_bytes(&self) -> u64 {
+        self.0.region_bytes()
+    }
+
+    fn block_bytes(&self) -> u32 {
+        self.0.block_bytes()
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let fault = self.2(self.1.fetch_add(1, Ordering::Relaxed), buffer.len());
+        fault.map_or_else(|| self.0.read_at(offset, buffer), Err)
+    }
+
+    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<()> {
+        unreachable!("a pass writes nothing")
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        unreachable!("a pass writes nothing")
+    }
+}
+
+#[derive(Default, PartialEq, Debug)]
+struct Lsns(Vec<u64>);
+
+impl Replay for Lsns {
+    fn checkpoint(&mut self, upto: Lsn, _: &[u8]) {
+        self.0.push(upto.0);
+    }
+
+    fn record(&mut self, entry: Entry<'_>) {
+        self.0.push(entry.lsn.0);
+    }
+}
+
+fn format() -> Format {
+    Format::for_region(REGION as u64, 4096).unwrap()
+}
+
+fn unfenced() -> Claim {
+    Claim::new(Owner::default(), Fencing::Unfenced)
+}
+
+/// Two epochs, a checkpoint up to record 1, an object, and records 2 to 6, which nothing seals.
+fn whole_log() -> Arc<MemoryStorage> {
+    let storage = Arc::new(MemoryStorage::new(REGION, 4096));
+    create(&storage, format(), Cluster::default(), &mut |_| {}).unwrap();
+    for epoch in 1..=2 {
+        let found = open(Arc::clone(&storage), &mut ()).unwrap();
+        let log = found.claim(unfenced()).unwrap();
+        let first = log.append_durable(&[1; 3000]).unwrap();
+        if epoch == 1 {
+            log.checkpoint(first, b"state").unwrap();
+            log.put_object("name", b"object").unwrap();
+        }
+        log.append_durable(&[2; 3000]).unwrap();
+        log.append_durable(&[3; 100]).unwrap();
+    }
+    storage
+}
+
+/// Runs the pass with all reads failing from the first on, then from the second on, and so on,
+/// until it needs no more. Each attempt before that must be inconclusive.
+fn fail_each_read(pass: impl Fn(Arc<Faulty>) -> Result<(), OpenError>) {
+    let log = whole_log();
+    let errors: [fn() -> io::Error; 3] = [
+        || ErrorKind::PermissionDenied.into(),
+        // ENOLINK, as from a failed transport; and EIO for every block, as from an offline device.
+        || io::Error::from_raw_os_error(67),
+        || io::Error::from_raw_os_error(5),
+    ];
+    for error in errors {
+        for first in 1.. {
+            let fault = Box::new(move |number, _| (number >= first).then(error));
+            let faulty = Arc::new(Faulty(Arc::clone(&log), AtomicUsize::new(0), fault));
+            let result = pass(Arc::clone(&faulty));
+            if faulty.1.load(Ordering::Relaxed) <= first {
+                result.unwrap();
+                break;
+            }
+            let is_inconclusive = result.as_ref().is_err_and(OpenError::is_inconclusive);
+            assert!(is_inconclusive, "from read {first} on: {result:?}");
+        }
+    }
+}
+
+#[test]
+fn a_failed_read_is_neither_corruption_nor_a_shorter_log() {
+    fail_each_read(|storage| open(storage, &mut ()).map(drop));
+    fail_each_read(|storage| peek(&storage).map(drop));
+}
+
+#[test]
+fn an_inspection_with_a_failed_read_has_no_verdict() {
+    fail_each_read(|storage| {
+        let inspection = inspect(&storage, &mut |_, _| {});
+        assert!(inspection.parts().iter().all(|part| part.health.is_good()));
+        inspection.refused.map_or(Ok(()), Err)
+    });
+}
+
+#[test]
+fn a_salvage_with_a_failed_read_writes_nothing() {
+    fail_each_read(|storage| {
+        let new = Arc::new(MemoryStorage::new(REGION, 4096));
+        let salvaged = salvage(&storage, Arc::clone(&new), format(), &mut |_| {});
+        if let Err(SalvageError::Source(error)) = salvaged {
+            assert!(new.image() == vec![0; REGION]);
+            return Err(error);
+        }
+        let salvaged = salvaged.unwrap();
+        assert_eq!((salvaged.last, salvaged.objects.len()), (Lsn(6), 1));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_read_that_times_out_is_repeated_in_smaller_pieces_and_not_for_ever() {
+    let timing_out = |fault: fn(usize, usize) -> bool| {
+        let fault = move |number, bytes| fault(number, bytes).then(|| ErrorKind::TimedOut.into());
+        Faulty(whole_log(), AtomicUsize::new(0), Box::new(fault))
+    };
+    let mut lsns = Lsns::default();
+    let busy = timing_out(|number, bytes| bytes > 16 << 10 || number % 20 == 0);
+    assert_eq!(open(busy, &mut lsns).unwrap().notes(), []);
+    assert_eq!(lsns.0, [1, 2, 3, 4, 5, 6]);
+    let silent = open(timing_out(|_, _| true), &mut ())
+        .map(drop)
+        .unwrap_err();
+    assert!(silent.is_inconclusive(), "{silent}");
+}
+
+#[test]
+fn a_log_is_claimed_from_its_outline_as_from_its_blocks() {
+    let storage = whole_log();
+    let outline = open(Arc::clone(&storage), &mut ()).unwrap().outline();
+    for length in 0..outline.len() {
+        assert!(Recovered::from_outline(Arc::clone(&storage), &outline[..length]).is_none());
+    }
+    assert!(Recovered::from_outline(MemoryStorage::new(REGION / 2, 4096), &outline).is_none());
+    let twin = Arc::new(MemoryStorage::from_image(storage.image(), 4096));
+    let outlined = Recovered::from_outline(Arc::clone(&storage), &outline).unwrap();
+    let claim = unfenced();
+    for found in [outlined, open(Arc::clone(&twin), &mut ()).unwrap()] {
+        let log = found.claim(claim.clone()).unwrap();
+        log.checkpoint(log.append_durable(b"7").unwrap(), b"state")
+            .unwrap();
+    }
+    assert!(storage.image() == twin.image());
+}

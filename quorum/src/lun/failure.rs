@@ -1,0 +1,73 @@
+//! Why a command has failed, and what that allows the caller to conclude.
+
+use scsi::device::{Completion, DeviceError};
+use scsi::reservation::Unsent;
+use scsi::wire::sense::{Sense, key};
+use scsi::wire::status::Status;
+use std::io::{self, ErrorKind};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cause {
+    /// The blocks are damaged. No other cause says anything about them.
+    Medium,
+    Attention,
+    Conflict,
+    /// The unit refuses a field of the command, perhaps its length.
+    InvalidField,
+    /// There is no path, or the host adapter refuses the length.
+    NotSent,
+    TimedOut,
+    /// The connection was lost, or the path or the unit is busy.
+    Unavailable,
+    Other,
+}
+
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) cause: Cause,
+    text: String,
+}
+
+impl Failure {
+    pub(super) fn unanswered(command: &str, error: &DeviceError) -> Self {
+        let cause = match error {
+            DeviceError::NotSent(Unsent::Busy) | DeviceError::Transport(_) => Cause::Unavailable,
+            DeviceError::NotSent(Unsent::NoPath(_)) => Cause::NotSent,
+            DeviceError::NotSent(_) => Cause::Other,
+            DeviceError::TimedOut => Cause::TimedOut,
+        };
+        let text = format!("{command}: {error}");
+        Self { cause, text }
+    }
+
+    pub(super) fn refused(command: &str, completion: &Completion) -> Self {
+        let sense = completion.sense.as_ref();
+        let cause = match (completion.status, sense.map(|sense| sense.key)) {
+            (Status::RESERVATION_CONFLICT, _) => Cause::Conflict,
+            (Status::BUSY | Status::TASK_SET_FULL, _) => Cause::Unavailable,
+            (_, Some(key::MEDIUM_ERROR)) => Cause::Medium,
+            (_, Some(key::UNIT_ATTENTION)) => Cause::Attention,
+            _ if sense.is_some_and(Sense::is_invalid_field) => Cause::InvalidField,
+            _ => Cause::Other,
+        };
+        let sense = sense.map_or_else(String::new, |sense| format!(", {sense}"));
+        let text = format!("{command}: {}{sense}", completion.status);
+        Self { cause, text }
+    }
+}
+
+/// `qlog` takes `InvalidData` for damage. It retries none of these kinds: [`super::Lun`] has done so
+/// where that is safe.
+impl From<Failure> for io::Error {
+    fn from(failure: Failure) -> Self {
+        let kind = match failure.cause {
+            Cause::Medium => ErrorKind::InvalidData,
+            Cause::Conflict => ErrorKind::PermissionDenied,
+            Cause::InvalidField => ErrorKind::Unsupported,
+            Cause::NotSent => ErrorKind::InvalidInput,
+            Cause::TimedOut | Cause::Unavailable => ErrorKind::HostUnreachable,
+            Cause::Attention | Cause::Other => ErrorKind::NotConnected,
+        };
+        Self::new(kind, failure.text)
+    }
+}

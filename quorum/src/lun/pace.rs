@@ -1,0 +1,137 @@
+//! How many bytes one command moves. Pure.
+//!
+//! A long transfer over a narrow link misses its own time limit, and delays the commands of
+//! arbitration that queue behind it. So the size follows the time that transfers take beyond the
+//! fastest one. Distance alone does not reduce it.
+
+use std::time::Duration;
+
+/// Smaller commands would spend all their time on round trips.
+const BYTES_MIN: usize = 16 << 10;
+
+/// A size that has timed out is tried again only after this many commands.
+const CALM_COMMANDS: u32 = 256;
+
+/// The size for one direction of one unit. All sizes are powers of two.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pace {
+    bytes: usize,
+    bytes_min: usize,
+    bytes_max: usize,
+    /// The time limit of a command of arbitration.
+    bound: Duration,
+    fastest: Duration,
+    /// The size that has timed out last, and for how many more commands it is avoided.
+    avoided: (usize, u32),
+}
+
+impl Pace {
+    pub(super) fn new(first: usize, bytes_max: usize, block: usize, bound: Duration) -> Self {
+        Self {
+            bytes: first.max(block),
+            bytes_min: BYTES_MIN.max(block),
+            bytes_max,
+            bound,
+            fastest: Duration::MAX,
+            avoided: (0, 0),
+        }
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    #[cfg(feature = "cluster")]
+    pub(super) const fn set_bound(&mut self, bound: Duration) {
+        self.bound = bound;
+    }
+
+    /// A command has moved this many bytes.
+    pub(super) fn took(&mut self, moved: usize, time: Duration) {
+        self.fastest = self.fastest.min(time);
+        let excess = time - self.fastest;
+        self.avoided.1 = self.avoided.1.saturating_sub(1);
+        let may_grow = self.avoided.1 == 0 || self.bytes * 2 < self.avoided.0;
+        if excess > self.bound / 2 {
+            self.shrink(moved, 2);
+        } else if excess < self.bound / 4 && moved == self.bytes && may_grow {
+            self.bytes = (self.bytes * 2).min(self.bytes_max);
+        }
+    }
+
+    /// A command of this size got no answer in time. Returns whether the next one is smaller.
+    pub(super) fn timed_out(&mut self, asked: usize) -> bool {
+        let is_smaller = self.shrink(asked, 4);
+        if is_smaller {
+            self.avoided = (asked, CALM_COMMANDS);
+        }
+        is_smaller
+    }
+
+    /// A command of this size was refused, perhaps for its size. Returns whether the limit was
+    /// lowered; it never goes below `always_taken`.
+    pub(super) fn refused(&mut self, asked: usize, always_taken: usize) -> bool {
+        if asked <= always_taken {
+            return false;
+        }
+        self.bytes_max = (self.bytes / 4).max(always_taken);
+        self.bytes = self.bytes.min(self.bytes_max);
+        true
+    }
+
+    fn shrink(&mut self, size: usize, by: usize) -> bool {
+        // A small command that was slow says nothing about the bandwidth.
+        if size <= self.bytes_min {
+            return false;
+        }
+        let smaller = (size.next_power_of_two() / by).max(self.bytes_min);
+        self.bytes = self.bytes.min(smaller);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BOUND: Duration = Duration::from_millis(155);
+
+    /// The size in KiB after many commands over a link with this round trip and rate.
+    fn settles_at(round_trip_ms: u64, megabits: u64) -> usize {
+        let mut pace = Pace::new(4 << 20, 4 << 20, 512, BOUND);
+        let time = |bytes: usize| {
+            Duration::from_millis(round_trip_ms)
+                + Duration::from_micros(bytes as u64 * 8 / megabits)
+        };
+        pace.took(4096, time(4096));
+        for _ in 0..20 {
+            match pace.bytes() {
+                bytes if time(bytes) > BOUND => drop(pace.timed_out(bytes)),
+                bytes => pace.took(bytes, time(bytes)),
+            }
+        }
+        pace.bytes() >> 10
+    }
+
+    #[test]
+    fn the_size_follows_the_bandwidth_and_not_the_distance() {
+        assert_eq!(settles_at(0, 10_000), 4096);
+        assert_eq!(settles_at(100, 10_000), 4096);
+        assert_eq!(settles_at(50, 10), 64);
+        assert_eq!(settles_at(50, 2), 16);
+    }
+
+    #[test]
+    fn it_grows_again_up_to_what_the_unit_takes() {
+        let mut pace = Pace::new(4 << 20, 4 << 20, 512, BOUND);
+        assert!(pace.refused(4 << 20, 256 << 10));
+        while pace.timed_out(pace.bytes()) {}
+        assert_eq!(pace.bytes(), BYTES_MIN);
+        for (commands, bytes) in [(20, 32 << 10), (CALM_COMMANDS, 1 << 20)] {
+            for _ in 0..commands {
+                pace.took(pace.bytes(), Duration::ZERO);
+            }
+            assert_eq!(pace.bytes(), bytes);
+        }
+    }
+}

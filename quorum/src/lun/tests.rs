@@ -1,0 +1,100 @@
+//! Logs on a unit whose reads fail.
+
+use super::Lun;
+use qlog::{Claim, Cluster, Fencing, Format, Lsn, Note, Owner};
+use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
+use scsi::reservation::ResetScope;
+use scsi::wire::cdb::{Cdb, Command};
+use scsi::wire::sense::Sense;
+use scsi::wire::status::Status;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+const BOUND: Duration = Duration::from_secs(30);
+const REGION: u64 = 4 << 20;
+
+/// Gets the bytes that a read asks for, and may answer in place of the unit.
+type Fault = fn(Range<u64>) -> Option<Result<Sense, DeviceError>>;
+
+struct Faulty(Box<dyn Device>, Arc<AtomicBool>, Fault);
+
+impl Device for Faulty {
+    fn execute(
+        &mut self,
+        cdb: &Cdb,
+        data: Data<'_>,
+        bound: Duration,
+    ) -> Result<Completion, DeviceError> {
+        if let Ok(Command::Read { range, .. }) = Command::parse(cdb.as_bytes())
+            && self.1.load(Ordering::Relaxed)
+            && let Some(fault) =
+                self.2(range.lba() * 512..(range.lba() + u64::from(range.blocks())) * 512)
+        {
+            return fault.map(|sense| Completion {
+                status: Status::CHECK_CONDITION,
+                sense: Some(sense),
+                transferred: 0,
+            });
+        }
+        self.0.execute(cdb, data, bound)
+    }
+
+    fn reset(
+        &mut self,
+        scope: ResetScope,
+        escalate: bool,
+        bound: Duration,
+    ) -> Result<(), ResetError> {
+        self.0.reset(scope, escalate, bound)
+    }
+}
+
+/// Writes a log of one record, and opens it as an owner does while the unit has this fault.
+fn open_with(name: &str, fault: Fault) -> Result<(Lsn, Vec<Note>), qlog::OpenError> {
+    let folder = std::env::temp_dir().join(format!("qctl-lun-{}-{name}", std::process::id()));
+    std::fs::create_dir_all(&folder).unwrap();
+    let name = format!("emu:{}?nexus=a", folder.join("disk").display());
+    let unit = Box::new(scsi::emulated::open(&name, BOUND).unwrap());
+    let is_faulty = Arc::new(AtomicBool::new(false));
+    let lun = Lun::open(Box::new(Faulty(unit, Arc::clone(&is_faulty), fault)), BOUND);
+    let lun = lun.unwrap().part(0..REGION).unwrap();
+    let format = Format::for_region(REGION, 512).unwrap();
+    qlog::create(&lun.unfenced(), format, Cluster::default(), &mut |_| {}).unwrap();
+    let found = qlog::open(lun.unfenced(), &mut ()).unwrap();
+    let log = found.claim(Claim::new(Owner::default(), Fencing::Unfenced));
+    log.unwrap().append_durable(b"acknowledged").unwrap();
+    is_faulty.store(true, Ordering::Relaxed);
+    let found = qlog::open(lun.unfenced(), &mut ());
+    std::fs::remove_dir_all(folder).unwrap();
+    found.map(|found| (found.next_lsn(), found.notes().to_vec()))
+}
+
+fn is_in_the_ring(bytes: &Range<u64>) -> bool {
+    (32 << 10..REGION / 2).contains(&bytes.start)
+}
+
+#[test]
+fn a_busy_unit_is_read_in_smaller_pieces() {
+    let busy: Fault =
+        |bytes| (bytes.end - bytes.start > 64 << 10).then_some(Err(DeviceError::TimedOut));
+    assert_eq!(open_with("busy", busy).unwrap(), (Lsn(2), Vec::new()));
+}
+
+#[test]
+fn a_unit_that_stops_answering_leaves_the_outcome_unknown() {
+    let silent: Fault = |bytes| is_in_the_ring(&bytes).then_some(Err(DeviceError::TimedOut));
+    let reset: Fault = |bytes| is_in_the_ring(&bytes).then_some(Ok(Sense::RESET_OCCURRED));
+    for (name, fault) in [("silent", silent), ("reset", reset)] {
+        let error = open_with(name, fault).unwrap_err();
+        assert!(error.is_inconclusive(), "{name}: {error}");
+    }
+}
+
+#[test]
+fn an_owner_reads_around_a_medium_error() {
+    let bad: Fault = |bytes| (bytes.start == 0).then_some(Ok(Sense::UNRECOVERED_READ_ERROR));
+    let notes = vec![Note::SuperblockCopy { offset: 0 }];
+    assert_eq!(open_with("bad", bad).unwrap(), (Lsn(2), notes));
+}
