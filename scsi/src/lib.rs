@@ -11,6 +11,7 @@
 //! | `emulated` | `emu:FILE`, a [`logical_unit`] kept in a file between processes | yes, feature `emulated` |
 //! | [`disk`] | a disk by its name: identity, paths, who uses it | by feature |
 //! | `iscsi` | the iSCSI protocol as values; initiator and target | by feature |
+//! | `tcp` | faster retransmission on the sockets of disks | yes, by feature |
 //!
 //! Without features the crate is pure: values in, values out.
 
@@ -26,4 +27,6 @@ pub mod logical_unit;
 pub mod reservation;
 pub mod reservations;
 pub mod size;
+#[cfg(any(feature = "linux", feature = "initiator", feature = "target"))]
+pub mod tcp;
 pub mod wire;

@@ -106,6 +106,7 @@ impl Connection {
 
     fn over(stream: TcpStream) -> Result<Self, LinkError> {
         stream.set_nodelay(true).map_err(lost)?;
+        crate::tcp::resend_early(&stream);
         SockRef::from(&stream)
             .set_linger(Some(Duration::ZERO))
             .map_err(lost)?;

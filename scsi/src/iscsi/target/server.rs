@@ -172,6 +172,7 @@ impl<S: Store> Server<S> {
             let Ok((stream, _)) = self.listeners[listener].accept() else {
                 return;
             };
+            crate::tcp::resend_early(&stream);
             let ready = stream
                 .set_nonblocking(true)
                 .and_then(|()| stream.set_nodelay(true))
