@@ -147,7 +147,12 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     });
     heal_and_check(&mut world);
     if hosts_disks(seed) && !world.is_broken() {
+        // In every other world the survivor reads the logs over a slow link.
+        if seed / HOSTS_DISKS.0 % 2 == 1 {
+            world.reads_take = world.times.arbitration.challenge_wait * 2;
+        }
         survive_a_machine(&mut world, &mut way);
+        world.reads_take = Duration::ZERO;
     }
     if (has_sets || hosts_disks(seed)) && !world.is_broken() {
         lost_majority::play(&mut world, &mut way);

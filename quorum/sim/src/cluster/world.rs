@@ -97,6 +97,8 @@ pub struct World {
     pub(super) fault: Option<(u64, Fault)>,
     /// Each write of the log takes so long; none: as long as writes take.
     pub(super) writes_take: Option<Duration>,
+    /// How much longer a new holder needs to read a log.
+    pub(super) reads_take: Duration,
     /// The next command of this host to the disk comes to no end.
     pub(super) spoils: Option<u8>,
     /// The disk loses nothing that it has acknowledged.
@@ -167,6 +169,7 @@ impl World {
             moment: 0,
             fault: None,
             writes_take: None,
+            reads_take: Duration::ZERO,
             spoils: None,
             keeps_writes: false,
             rng,

@@ -115,19 +115,19 @@ impl World {
 
     /// The next job, if none is under way.
     fn work(&mut self, number: u8, slot: Slot) {
-        let milliseconds = self.rng.below(20);
+        let (milliseconds, reads_take) = (self.rng.below(20), self.reads_take);
         let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
             return;
         };
-        let takes = match writer.queue.front().filter(|_| !writer.works) {
-            Some(Job::Claim(_)) => 100,
-            Some(Job::Log(_)) => 1 + milliseconds,
+        let (takes, reading) = match writer.queue.front().filter(|_| !writer.works) {
+            Some(Job::Claim(_)) => (100, reads_take),
+            Some(Job::Log(_)) => (1 + milliseconds, Duration::ZERO),
             None => return,
         };
         writer.works = true;
         let takes = self.writes_take.unwrap_or(Duration::from_millis(takes));
         let life = self.hosts[&number].life;
-        self.later(takes, Step::Log { number, life, slot });
+        self.later(takes + reading, Step::Log { number, life, slot });
     }
 
     /// The first job has had its time.

@@ -22,6 +22,22 @@ pub struct Replayed {
 }
 
 impl Replayed {
+    /// For a log that another machine has replayed, with this result.
+    #[must_use]
+    pub fn elsewhere<S>(log: &Recovered<S>, database: Database) -> Self {
+        Self {
+            database,
+            last: Lsn(log.next_lsn().0.saturating_sub(1)),
+            wrong: None,
+        }
+    }
+
+    /// The database; none if the log has something that is not the next transaction.
+    #[must_use]
+    pub fn into_database(self) -> Option<Database> {
+        self.wrong.is_none().then_some(self.database)
+    }
+
     /// What a log says that was only read; none when it is not whole.
     pub fn seen<S: Storage>(self, log: &Recovered<S>) -> Option<LogState> {
         let claimed = claimed(log.object(CLAIMED)).ok()?;

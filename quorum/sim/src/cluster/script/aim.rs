@@ -51,6 +51,7 @@ impl Script {
                 }
             }
             "writes" => world.writes_take = Some(span(0)?),
+            "reads" => world.reads_take = span(0)?,
             "monitors" => world.host(place(0)?).monitors.takes = Some(span(1)?),
             "ask" => {
                 let on = on()?;

@@ -34,6 +34,7 @@
 //! fill N BYTES [KEYS [FOLDER]]   so many questions at once, about so many keys;   heard   what those were told who did not wait
 //! busy D EVERY     for so long somebody writes a value so often
 //! slow N M D       what N sends to M takes so much longer;   writes D   so does each write of the log
+//! reads D          a new holder needs so much longer to read a log
 //! promises-alone N M    of what N sends to M only promises arrive, and what goes over the connection
 //! terms N COUNT    so many times the service of N ends and starts again, and takes the disk that it knows, without a network
 //! monitors N D     the monitors of N take so long for each order

@@ -73,6 +73,8 @@ pub(super) struct Disk {
     pub(super) asked: Wish,
     pub(super) stand: Stand,
     pub(super) log: Log,
+    /// Its log has failed during the present hold.
+    pub(super) has_failed: bool,
     /// The claim of its log that counts.
     pub(super) ticket: u64,
     /// What its log said when it was last read.
@@ -100,6 +102,7 @@ impl Disk {
             asked: Wish::Nothing,
             stand: Stand::Outside,
             log: Log::Closed,
+            has_failed: false,
             ticket: 0,
             seen: None,
             looks: false,
@@ -194,7 +197,7 @@ impl Disk {
             self.stand = Stand::Outside;
         }
         self.close(link);
-        self.log = Log::Closed;
+        (self.log, self.has_failed) = (Log::Closed, false);
     }
 
     pub(super) fn close(&mut self, link: &mut Link<'_>) {
@@ -208,7 +211,7 @@ impl Disk {
     pub(super) fn fail(&mut self, link: &mut Link<'_>, why: String) {
         self.close(link);
         if let Some(hold) = self.hold() {
-            self.log = Log::Failed(hold.proof);
+            (self.log, self.has_failed) = (Log::Failed(hold.proof), true);
         } else if self.stand == Stand::Parking {
             self.stand = Stand::Outside;
         }

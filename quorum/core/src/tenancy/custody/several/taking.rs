@@ -147,11 +147,23 @@ impl Several {
         }
     }
 
-    /// A node that is not the owner keeps its disks for one challenge at most. It releases them, and stands ready again after the
-    /// wait, like any other.
+    /// Does this node hold a majority, and wait only for its logs to be read?
+    ///
+    /// The driver ends a read that makes no progress. A log that has failed once does not count,
+    /// so a node that cannot read it does not keep the disks from a node that can.
+    fn reads_a_majority(&self, link: &Link<'_>) -> bool {
+        let reads = |disk: &Disk| disk.log == Log::Reading && !disk.has_failed;
+        let counts = |disk: &Disk| reads(disk) || disk.log == Log::Read;
+        self.disks.iter().any(reads) && self.would_decide(link, counts).is_some()
+    }
+
+    /// A node that is not the owner keeps its disks for one challenge at most, not counting the
+    /// time in which it reads the logs of a majority. It releases them, and stands ready again after
+    /// the wait, like any other.
     pub(super) fn give_back(&mut self, link: &mut Link<'_>) {
         let holds = self.disks.iter().any(|disk| disk.hold().is_some());
-        if !holds || self.term.is_some() || !link.stands(Guard::GivesBack) {
+        let may_keep = !holds || self.term.is_some() || self.reads_a_majority(link);
+        if may_keep || !link.stands(Guard::GivesBack) {
             self.short_since = None;
             return;
         }
