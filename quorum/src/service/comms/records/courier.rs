@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 const DIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A dial that takes longer has failed.
-const DIAL_TIME: Duration = Duration::from_secs(3);
+pub(super) const DIAL_TIME: Duration = Duration::from_secs(3);
 
 /// How one node is reached.
 pub(super) struct Route {
@@ -83,14 +83,11 @@ impl Route {
         }
     }
 
-    /// A line in place of one that may be stuck: when somebody asks for it.
+    /// A line in place of one that may be stuck. The request comes only once, so it is dialled until
+    /// it answers.
     async fn better_line(&self) -> Line {
-        loop {
-            self.nudge.notified().await;
-            if let Ok(line) = self.dial().await {
-                return line;
-            }
-        }
+        self.nudge.notified().await;
+        self.first_line().await
     }
 
     /// A line that has just been opened is as good as the one that somebody asked for meanwhile.

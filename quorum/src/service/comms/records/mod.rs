@@ -98,6 +98,9 @@ pub enum NotSent {
     Full,
 }
 
+/// Room for a request for each of 16 networks of each node, since a lost one is not repeated.
+const REDIALS_MAX: usize = 4096;
+
 /// The endpoint of records. It ends when this is dropped.
 #[derive(Debug)]
 pub struct Records {
@@ -142,7 +145,7 @@ impl Records {
             .migration(false)
             .max_incoming(host::HANDSHAKES_MAX);
         let (peers, changes) = watch::channel(Peers::new());
-        let (redials, wanted) = mpsc::channel(64);
+        let (redials, wanted) = mpsc::channel(REDIALS_MAX);
         let (own, identity, seen) = (addresses.clone(), identity.clone(), outlook.clone());
         let thread = runtime::thread("qctl-records", move || async move {
             let endpoints: Result<Vec<_>, _> = sockets
@@ -190,7 +193,7 @@ impl Records {
     /// Dials a node now: its heartbeats have returned, and the old connection would find out much later.
     pub fn redial(&self, node: NodeNumber) {
         if let Some(redials) = &self.redials {
-            // Who is not redialled now is dialled within a second.
+            // The queue is full only if the thread of records stands still.
             let _best_effort = redials.try_send(node);
         }
     }

@@ -1,12 +1,16 @@
 //! What a member can send that no member sends.
 
+use super::courier::DIAL_TIME;
 use super::{HELLO, RecordEvent, Records};
 use crate::service::comms::{Peer, Peers, host, tls};
 use crate::service::identity::{Identity, SERVER_NAME};
 use crate::service::invite::Invitations;
 use quorum_core::ids::NodeNumber;
+use std::net::UdpSocket;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
+use std::time::Duration;
 
 /// Says hello and these bytes to a node that has this key as a member; brings why the connection ended, and what the
 /// node has received.
@@ -79,4 +83,57 @@ fn a_length_beyond_the_bound_ends_the_connection_and_what_came_before_it_counts(
         assert_eq!(close.error_code, host::Ending::Nonsense.code());
         assert_eq!(received, [b"ok"]);
     }
+}
+
+#[test]
+fn a_redial_that_fails_is_repeated() {
+    let start = |name: &str| {
+        let folder = format!("quorum-redial-{}-{name}", std::process::id());
+        let folder = std::env::temp_dir().join(folder);
+        let identity = Arc::new(Identity::open_or_make(&folder).unwrap());
+        std::fs::remove_dir_all(folder).unwrap();
+        let (events, seen) = channel();
+        let listen = ["127.0.0.1:0".parse().unwrap()];
+        let report = move |event| drop(events.send(event));
+        let records = Records::start(&identity, &listen, &Invitations::default(), report);
+        (identity.fingerprint(), records.unwrap(), seen)
+    };
+    let ((key_a, a, seen), (key_b, b, _)) = (start("a"), start("b"));
+    // A firewall in front of b.
+    let firewall = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let (at_a, at_b, via) = (
+        a.addresses()[0],
+        b.addresses()[0],
+        firewall.local_addr().unwrap(),
+    );
+    let is_closed = Arc::new(AtomicBool::new(false));
+    let closed = Arc::clone(&is_closed);
+    std::thread::spawn(move || {
+        let mut packet = vec![0; 1 << 16];
+        while let Ok((length, from)) = firewall.recv_from(&mut packet) {
+            let to = if from == at_a { at_b } else { at_a };
+            if !closed.load(Ordering::Relaxed) {
+                let _may_be_lost = firewall.send_to(&packet[..length], to);
+            }
+        }
+    });
+    for (records, fingerprint, addresses) in [(&b, key_a, Vec::new()), (&a, key_b, vec![via])] {
+        let peer = Peer {
+            fingerprint,
+            addresses,
+        };
+        records
+            .set_peers(Peers::from([(NodeNumber(2), peer)]))
+            .unwrap();
+    }
+    let next = || seen.recv_timeout(Duration::from_secs(60)).unwrap();
+    while !matches!(next(), RecordEvent::Up { .. }) {}
+
+    is_closed.store(true, Ordering::Relaxed);
+    a.redial(NodeNumber(2));
+    std::thread::sleep(DIAL_TIME + Duration::from_millis(500));
+    is_closed.store(false, Ordering::Relaxed);
+    // Only a further dial ends the old connection, which works again by now.
+    assert!(matches!(next(), RecordEvent::Down { .. }));
+    assert!(matches!(next(), RecordEvent::Up { .. }));
 }
