@@ -23,6 +23,11 @@ fn a_check_looks_at_every_node_and_names_what_is_missing_where() {
         assert_eq!(found[0]["good"], true, "{:#}", said.document);
     }
     assert_eq!(said.document["seen_by"], "b");
+    until("the reads of a takeover to be timed", || {
+        let said = world.run("b", &["cluster", "check"]);
+        let text = about(&said, "takeover").first()?["text"].as_str()?;
+        text.contains(" reaches the quorum disk in ").then_some(())
+    });
 
     world.program("a", "only-on-a");
     let create = ["group", "create", "web", "--", "only-on-a", "-c"];

@@ -1,15 +1,17 @@
 //! Contends for the disk when the node wants it, with an arbiter of its own for each term.
 
 use super::{Seat, Told};
-use crate::arbiter::{Arbiter, Happening, Manner, Notice, Ownership, Settings, StartError};
+use crate::arbiter::{
+    Arbiter, Happening, Manner, Notice, Ownership, QuorumLog, Settings, StartError,
+};
 use crate::host::now;
 use crate::log::Wanted;
-use crate::lun::Lun;
+use crate::lun::{Lun, LunReader};
+use crate::service::hosted::{DiskName, Reading, open_log};
 use qlog::{Cluster, Format, Storage};
 use quorum_core::arbitration::{ClusterTag, Config};
-use quorum_core::tenancy::custody::{
-    ArbiterOrder, Contention, Hold, LogState, News, Replayed, Step, Turn,
-};
+use quorum_core::database::Database;
+use quorum_core::tenancy::custody::{ArbiterOrder, Contention, Hold, LogState, News, Step, Turn};
 use scsi::disk::{Disk, Options, Purpose};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +24,8 @@ const OPEN_MAX: Duration = Duration::from_secs(5);
 
 enum ContenderOrder {
     Arbiter(ArbiterOrder),
-    Look,
+    /// With the node's copy of the database.
+    Look(Box<Database>),
     /// What the log says, or nothing.
     Looked(Option<LogState>),
     Notice(Notice),
@@ -61,7 +64,7 @@ impl std::fmt::Debug for ContenderOrder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Arbiter(_) => "for the arbiter",
-            Self::Look => "look",
+            Self::Look(_) => "look",
             Self::Looked(_) => "looked",
             Self::Notice(_) => "notice",
             Self::Over => "over",
@@ -145,7 +148,12 @@ impl Contender {
 
     /// Read the cluster's log, whoever writes it; [`Told::LogSeen`] says what it has, if it can be read.
     pub fn look(&self) {
-        self.send(ContenderOrder::Look);
+        self.look_with(Database::new());
+    }
+
+    /// The same with the node's database, which saves reading a hosted log that has the same.
+    pub(in crate::service) fn look_with(&self, copy: Database) {
+        self.send(ContenderOrder::Look(Box::new(copy)));
     }
 
     pub(in crate::service) fn order(&self, order: ArbiterOrder) {
@@ -234,7 +242,7 @@ impl Work {
     fn take(&mut self, order: ContenderOrder) {
         match order {
             ContenderOrder::Arbiter(order) => self.contention.order(order),
-            ContenderOrder::Look => self.look(),
+            ContenderOrder::Look(copy) => self.look(*copy),
             ContenderOrder::Looked(found) => {
                 self.looks = false;
                 (self.report)(News::Seen(found), None);
@@ -323,7 +331,7 @@ impl Work {
     }
 
     /// Nothing waits for it: a disk that does not answer keeps only this thread.
-    fn look(&mut self) {
+    fn look(&mut self, copy: Database) {
         if std::mem::replace(&mut self.looks, true) {
             return;
         }
@@ -336,7 +344,7 @@ impl Work {
                 let (disk, lun) = opened.ok()?;
                 is_meant(&disk, wwid.as_deref()).ok().map(|()| lun)
             });
-            let found = lun.and_then(|lun| read(&seat, &lun));
+            let found = lun.and_then(|lun| read(&seat, &lun, &copy));
             let _ended = orders.send(ContenderOrder::Looked(found));
         });
     }
@@ -348,7 +356,11 @@ impl Work {
         let settings = self.settings(&disk)?;
         let wwid = disk.identity.wwid.clone();
         let paths = disk.paths.into_iter().map(|path| path.reservations);
-        let log = Box::new(lun.reader());
+        let log: Box<dyn QuorumLog> = if lun.is_hosted() {
+            Box::new(RootOnly(lun.reader()))
+        } else {
+            Box::new(lun.reader())
+        };
         // Only now: opening the disk may have taken seconds.
         manner.is_reached = Some(self.is_reached.load(Ordering::Acquire));
         let arbiter = Arbiter::start_over(paths.collect(), Some(log), settings, manner)
@@ -384,6 +396,15 @@ impl Work {
     }
 }
 
+/// A log that is not read ahead: its host summarizes it, and reading would only fill the link.
+struct RootOnly(LunReader);
+
+impl QuorumLog for RootOnly {
+    fn root(&mut self) -> Result<qlog::Root, String> {
+        self.0.root()
+    }
+}
+
 /// A name such as `/dev/sdb` may lead to another disk by now. Two disks of a set must never be one.
 fn is_meant(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
     match (wwid, disk.identity.wwid.as_deref()) {
@@ -397,7 +418,7 @@ fn is_meant(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
 }
 
 /// The disk, and the part of it that the log has, each of whose commands may take so long.
-fn open(
+pub(super) fn open(
     seat: &Seat,
     purpose: Purpose,
     bound: Duration,
@@ -414,7 +435,8 @@ fn open(
     let mut disk = disk.map_err(|why| why.to_string())?;
     let device = disk.paths.iter_mut().find_map(|path| path.device.take());
     let device = device.ok_or("no path to the disk reads and writes blocks by itself")?;
-    let whole = Lun::open(device, command_bound).map_err(|why| why.to_string())?;
+    let hosted = DiskName::parse(&seat.disk).map(|_| seat.times.self_stop);
+    let whole = Lun::open_with(device, command_bound, hosted).map_err(|why| why.to_string())?;
     let lun = match &seat.log_bytes {
         Some(bytes) => whole.part(bytes.clone()).map_err(|why| why.to_string())?,
         None => whole,
@@ -443,9 +465,8 @@ pub(in crate::service) fn make(seat: &Seat, bound: Duration) -> Result<(), Strin
 }
 
 /// What the cluster's log has at present; none when it cannot be read whole, as while much is written.
-fn read(seat: &Seat, lun: &Lun) -> Option<LogState> {
-    let mut replayed = Replayed::default();
-    let found = qlog::open(lun.reader(), &mut replayed).ok()?;
+fn read(seat: &Seat, lun: &Lun, copy: &Database) -> Option<LogState> {
+    let (found, replayed) = open_log(lun, lun.reader(), Reading::Look, copy).ok()?;
     Wanted::from(seat.log_name().as_str())
         .check(found.cluster())
         .ok()?;

@@ -13,11 +13,13 @@
 //! * a term that has ended is over for good: the next one opens the disk anew and reads the log anew.
 
 mod contender;
+mod rehearsal;
 mod writer;
 
 pub use contender::Contender;
 pub(in crate::service) use contender::{make, reach};
 pub use quorum_core::tenancy::custody::{Brought, Ended};
+pub(in crate::service) use rehearsal::rehearse;
 pub use writer::{Claim, Writer};
 
 use crate::arbiter::Ownership;

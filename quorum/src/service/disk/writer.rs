@@ -4,8 +4,10 @@ use super::{Brought, Told};
 use crate::arbiter::{Ownership, Stage};
 use crate::log::{Claimed, Wanted};
 use crate::lun::{Lun, LunStorage};
+use crate::service::hosted::{Reading, open_log};
+use quorum_core::database::Database;
 use quorum_core::ids::Position;
-use quorum_core::tenancy::custody::{LogClaim, LogJob, LogNews, Replayed, TermLog};
+use quorum_core::tenancy::custody::{LogClaim, LogJob, LogNews, TermLog};
 use quorum_core::times::Times;
 use quorum_core::update::{Bytes, Record};
 use std::io;
@@ -35,7 +37,7 @@ pub struct Claim {
 }
 
 enum WriterOrder {
-    Claim(Box<(LogClaim, Lun, Ownership)>),
+    Claim(Box<(LogClaim, Lun, Ownership, Database)>),
     Job(LogJob),
 }
 
@@ -122,11 +124,18 @@ impl Writer {
             brought: claim.brought,
             is_of_a_set: false,
         };
-        self.claim_on(wanted, claim.lun, claim.ownership);
+        self.claim_on(wanted, claim.lun, claim.ownership, Database::new());
     }
 
-    pub(in crate::service) fn claim_on(&self, claim: LogClaim, lun: Lun, ownership: Ownership) {
-        self.order(WriterOrder::Claim(Box::new((claim, lun, ownership))));
+    /// `copy` is the node's database, which saves reading a hosted log that has the same.
+    pub(in crate::service) fn claim_on(
+        &self,
+        claim: LogClaim,
+        lun: Lun,
+        ownership: Ownership,
+        copy: Database,
+    ) {
+        self.order(WriterOrder::Claim(Box::new((claim, lun, ownership, copy))));
     }
 
     pub(in crate::service) fn perform(&self, job: LogJob) {
@@ -175,9 +184,9 @@ impl Work {
         while let Some(order) = held_back.take().or_else(|| self.next(ordered)) {
             match order {
                 WriterOrder::Claim(claim) => {
-                    let (claim, lun, ownership) = *claim;
+                    let (claim, lun, ownership, copy) = *claim;
                     (self.open, self.ticket) = (None, claim.ticket);
-                    let opened = self.claim(claim, &lun, ownership);
+                    let opened = self.claim(claim, &lun, ownership, &copy);
                     (self.report)(self.ticket, opened.unwrap_or_else(LogNews::Ended));
                 }
                 WriterOrder::Job(LogJob::Append(mut records)) => {
@@ -210,14 +219,27 @@ impl Work {
         ordered.recv().ok()
     }
 
-    fn claim(&mut self, claim: LogClaim, lun: &Lun, right: Ownership) -> Result<LogNews, String> {
-        let storage = || Ok(lun.owned_by(right.clone()));
+    fn claim(
+        &mut self,
+        claim: LogClaim,
+        lun: &Lun,
+        right: Ownership,
+        copy: &Database,
+    ) -> Result<LogNews, String> {
+        let open = || {
+            Ok(open_log(
+                lun,
+                lun.owned_by(right.clone()),
+                Reading::Claim,
+                copy,
+            )?)
+        };
         let wanted = Wanted {
             name: &self.log_name,
             times: Some(&self.times),
         };
         let node = u32::from(self.node);
-        let claimed = crate::log::claim(storage, &right, wanted, node, Replayed::default);
+        let claimed = crate::log::claim_opened(open, &right, wanted, node);
         let Claimed { log, replay, .. } = claimed.map_err(|why| why.to_string())?;
         let (log, opened) = TermLog::begin(log, replay, claim)?;
         self.open = Some((log, right));

@@ -108,6 +108,14 @@ impl Caller {
         }
     }
 
+    /// This address works, so the next connection begins with it.
+    pub(super) fn prefer(&self, name: &DiskName, address: SocketAddr) {
+        let mut hosts = lock(&self.hosts);
+        let known = hosts.entry(name.fingerprint).or_default();
+        let place = known.in_order(name).iter().position(|one| *one == address);
+        known.first = known.first.wrapping_add(place.unwrap_or(0));
+    }
+
     pub(super) fn has_seen(&self, host: Fingerprint, count: u64) {
         let mut hosts = lock(&self.hosts);
         let known = hosts.entry(host).or_default();
@@ -147,11 +155,11 @@ pub(in crate::service) fn open(
         link: Link::new(Arc::clone(&caller), hosted.clone()),
         barriers: Arc::clone(&barriers),
     };
-    let mut first = handle();
+    let (mut first, mut for_blocks) = (handle(), handle());
     if caller.own_disk(hosted.fingerprint).is_none() {
-        let hello = first.link.hello();
-        let greeted = first.ask(&hello, options.bound);
-        greeted.map_err(|why| failed(reason(why)))?;
+        for_blocks.link.dial_ahead();
+        let connected = first.link.connect(Instant::now() + options.bound);
+        connected.map_err(failed)?;
     }
     let further = std::iter::repeat_with(handle).take(HANDLES_MAX - 1);
     let verbs = std::iter::once(first).chain(further).map(|device| {
@@ -162,7 +170,7 @@ pub(in crate::service) fn open(
         }) as Box<dyn Reservations>
     });
     let verbs = BoundedReservations::over_handles(&hosted.machine(), verbs.collect());
-    let device = BoundedDevice::start(&hosted.machine(), Box::new(handle()));
+    let device = BoundedDevice::start(&hosted.machine(), Box::new(for_blocks));
     let nexus = unit::nexus(caller.identity.fingerprint()).id();
     let path = Path {
         name: name.to_owned(),

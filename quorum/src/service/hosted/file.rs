@@ -17,6 +17,7 @@ use scsi::logical_unit::{BLOCK_BYTES, LogicalUnit, Media, MediaError};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::ops::Deref;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -217,10 +218,10 @@ impl Media for DiskFile {
     }
 }
 
-/// The blocks, for formatting.
-struct Region<'a>(&'a File);
+/// The blocks, for the host's own use.
+pub(super) struct Region<F>(pub(super) F);
 
-impl Storage for Region<'_> {
+impl<F: Deref<Target = File> + Send + Sync> Storage for Region<F> {
     fn region_bytes(&self) -> u64 {
         FILE_BYTES - BLOCKS_AT
     }
@@ -295,7 +296,7 @@ mod tests {
         assert!(unit.is_reserved() && disk.count() > 0);
 
         let mut replayed = Replayed::default();
-        let log = qlog::open(Region(&disk.file), &mut replayed).unwrap();
+        let log = qlog::open(Region(disk.handle()), &mut replayed).unwrap();
         let log = replayed.seen(&log).unwrap();
         assert_eq!(log.claimed, log.database.position().epoch);
         let shop = log.database.get("apps/shop");

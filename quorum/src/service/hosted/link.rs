@@ -1,32 +1,23 @@
 //! One connection of a node to a hosted disk. It connects when a request needs it, and again after any failure.
 
 use super::client::Caller;
+use super::dial::{Connection, Dial};
 use super::name::DiskName;
-use super::wire::{self, Done, PROTOCOL, Reply, Request, Timed};
-use crate::service::comms::tls;
-use crate::service::identity::SERVER_NAME;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, StreamOwned};
+use super::wire::{Done, Reply, Request};
 use scsi::device::DeviceError;
 use scsi::reservation::Unsent;
-use socket2::SockRef;
 use std::io;
-use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// A way to the disk with this name.
 pub(super) struct Link {
     caller: Arc<Caller>,
     name: DiskName,
     connection: Option<Connection>,
+    dial: Option<Dial>,
     /// The era of this node's own disk when it last answered here.
     era: Option<u64>,
-}
-
-struct Connection {
-    address: SocketAddr,
-    peer: StreamOwned<ClientConnection, Timed>,
 }
 
 impl Link {
@@ -35,6 +26,7 @@ impl Link {
             caller,
             name,
             connection: None,
+            dial: None,
             era: None,
         }
     }
@@ -63,17 +55,30 @@ impl Link {
         }
     }
 
-    pub(super) fn hello(&self) -> Request {
-        self.caller.hello(self.name.fingerprint)
+    /// Begins to connect, so that the next request waits less.
+    pub(super) fn dial_ahead(&mut self) {
+        self.dial = Some(Dial::start(&self.caller, &self.name));
+    }
+
+    /// Returns when there is a connection.
+    pub(super) fn connect(&mut self, until: Instant) -> Result<(), String> {
+        self.connection = Some(self.take_connection(until)?);
+        Ok(())
+    }
+
+    fn take_connection(&mut self, until: Instant) -> Result<Connection, String> {
+        if let Some(connection) = self.connection.take().filter(Connection::is_open) {
+            return Ok(connection);
+        }
+        let start = || Dial::start(&self.caller, &self.name);
+        let connection = self.dial.get_or_insert_with(start).wait(until)?;
+        self.dial = None;
+        Ok(connection)
     }
 
     fn exchange(&mut self, request: &Request, until: Instant) -> Result<Reply, DeviceError> {
-        let mut connection = match self.connection.take().filter(Connection::is_open) {
-            Some(connection) => connection,
-            None => self
-                .connect(until)
-                .map_err(|why| DeviceError::NotSent(Unsent::NoPath(why)))?,
-        };
+        let connection = self.take_connection(until);
+        let mut connection = connection.map_err(|why| DeviceError::NotSent(Unsent::NoPath(why)))?;
         match connection.exchange(request, until) {
             Ok(reply) => {
                 self.connection = Some(connection);
@@ -81,9 +86,9 @@ impl Link {
             }
             Err(why) => {
                 self.caller.avoid(&self.name, connection.address);
-                // A reset discards what has not been sent yet; a normal close would keep delivering it.
-                let socket = SockRef::from(&connection.peer.sock.stream);
-                let _best_effort = socket.set_linger(Some(Duration::ZERO));
+                connection.reset();
+                // Otherwise one lost command would cost the next round of a distant owner too.
+                self.dial_ahead();
                 Err(if why.kind() == io::ErrorKind::TimedOut {
                     DeviceError::TimedOut
                 } else {
@@ -91,75 +96,5 @@ impl Link {
                 })
             }
         }
-    }
-
-    /// Tries each address of the host, the one that last worked first.
-    fn connect(&self, until: Instant) -> Result<Connection, String> {
-        let addresses = self.caller.addresses(&self.name);
-        let mut failures = Vec::new();
-        for (address, untried) in addresses.iter().zip((1..=addresses.len()).rev()) {
-            let left = until.saturating_duration_since(Instant::now());
-            let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
-            if share.is_zero() {
-                failures.push("there was no time left to connect".to_owned());
-                break;
-            }
-            match self.connect_to(*address, share, until) {
-                Ok(connection) => return Ok(connection),
-                Err(why) => {
-                    self.caller.avoid(&self.name, *address);
-                    failures.push(format!("TCP {address}: {}", explain(&why)));
-                }
-            }
-        }
-        Err(failures.join("; "))
-    }
-
-    fn connect_to(
-        &self,
-        address: SocketAddr,
-        share: Duration,
-        until: Instant,
-    ) -> io::Result<Connection> {
-        let stream = TcpStream::connect_timeout(&address, share)?;
-        stream.set_nodelay(true)?;
-        let tls = tls::client_config(self.caller.identity(), &[PROTOCOL], self.name.fingerprint);
-        let server = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
-        let session = ClientConnection::new(Arc::new(tls.map_err(io::Error::other)?), server);
-        let socket = Timed {
-            stream,
-            until: None,
-        };
-        let peer = StreamOwned::new(session.map_err(io::Error::other)?, socket);
-        let mut connection = Connection { address, peer };
-        match connection.exchange(&self.hello(), until)? {
-            Reply::Done(_) | Reply::Overtaken => Ok(connection),
-            Reply::Refused(why) | Reply::Failed(why) => Err(io::Error::other(why)),
-        }
-    }
-}
-
-fn explain(why: &io::Error) -> String {
-    match why.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(rustls::Error::AlertReceived(_)) => "it does not know this machine as a node".into(),
-        Some(rustls::Error::InvalidCertificate(_)) => "a machine with another key answers".into(),
-        _ => why.to_string(),
-    }
-}
-
-impl Connection {
-    fn exchange(&mut self, request: &Request, until: Instant) -> io::Result<Reply> {
-        self.peer.sock.until = Some(until);
-        wire::send(&mut self.peer, request)?;
-        wire::receive(&mut self.peer)
-    }
-
-    /// A server sends nothing unasked, so anything readable means that it has closed. Noticing that before sending
-    /// lets the first command after its restart succeed.
-    fn is_open(&self) -> bool {
-        let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
-        let socket = SockRef::from(&self.peer.sock.stream);
-        let peeked = socket.recv_with_flags(&mut [std::mem::MaybeUninit::uninit()], flags);
-        peeked.is_err_and(|why| why.kind() == io::ErrorKind::WouldBlock)
     }
 }

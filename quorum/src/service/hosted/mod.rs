@@ -12,6 +12,8 @@
 //! | `unit` | the logical unit: reservations, barriers, flushes |
 //! | `roster` | which keys may use a disk |
 //! | `wire`, `server`, `link` | the protocol and its two ends |
+//! | `dial` | how a node connects |
+//! | `summary` | the host reads its log for a node |
 //! | `client` | such a disk as a [`scsi::disk::Disk`] |
 //! | `probes` | which of these disks respond |
 //! | [`witness`] | a machine that hosts a disk and nothing else |
@@ -26,6 +28,7 @@
 //! * a file that is not the one this machine last wrote is replaced by an empty log, unless it is the only disk.
 
 mod client;
+mod dial;
 mod file;
 mod link;
 mod marks;
@@ -33,6 +36,7 @@ mod name;
 mod probes;
 mod roster;
 mod server;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod unit;
@@ -44,6 +48,7 @@ pub use name::{DiskName, HostKind};
 pub(super) use probes::Probes;
 pub(super) use roster::{Member, Roster};
 pub(super) use server::Server;
+pub(super) use summary::{Reading, open_log};
 pub(super) use unit::{HostedUnit, Label};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

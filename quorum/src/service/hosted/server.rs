@@ -2,12 +2,14 @@
 
 use super::lock;
 use super::roster::Roster;
+use super::summary::{Question, Summaries};
 use super::unit::HostedUnit;
-use super::wire::{self, PROTOCOL, Reply, Request, Timed};
+use super::wire::{self, Done, PROTOCOL, Reply, Request, Timed};
 use crate::host::realtime::make_thread_preferred;
 use crate::service::comms::{CommsError, tls};
 use crate::service::identity::{Fingerprint, Identity};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use scsi::wire::status::Status;
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::BTreeMap;
 use std::io;
@@ -161,6 +163,7 @@ impl Shared {
 
     fn serve(&self, number: u64, stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
+        scsi::tcp::resend_early(&stream);
         let keepalive = TcpKeepalive::new().with_time(IDLE).with_interval(IDLE);
         SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
         let until = Some(Instant::now() + HANDSHAKE_MAX);
@@ -176,9 +179,12 @@ impl Shared {
         peer.sock.until = None;
         // The owner's lease depends on these answers, so busy groups must not starve them.
         let _unprivileged = make_thread_preferred();
-        let mut era = 0;
+        let (mut era, mut summaries) = (0, Summaries::default());
         loop {
-            let reply = self.answer(node, &mut era, &request);
+            let reply = match Question::of(&request) {
+                Some(question) => self.summarize(node, &mut era, &mut summaries, &question),
+                None => self.answer(node, &mut era, &request),
+            };
             wire::send(&mut peer, &reply)?;
             if matches!(reply, Reply::Refused(_) | Reply::Failed(_)) {
                 return Ok(());
@@ -193,6 +199,26 @@ impl Shared {
         connections.make_room_for(Some(node));
         if let Some((key, _)) = connections.open.get_mut(&number) {
             *key = Some(node);
+        }
+    }
+
+    /// TEST UNIT READY goes first, so that the roster, barriers and attentions apply as to a read.
+    fn summarize(
+        &self,
+        node: Fingerprint,
+        era: &mut u64,
+        summaries: &mut Summaries,
+        question: &Question,
+    ) -> Reply {
+        let (cdb, data) = (vec![0; 6], Vec::new());
+        match self.unit.answer(node, era, &Request::Command { cdb, data }) {
+            Reply::Done(ready) if ready.status == Status::GOOD.0 => Reply::Done(Done {
+                count: ready.count,
+                ..summaries.answer(&self.unit, question)
+            }),
+            reply @ (Reply::Done(_) | Reply::Overtaken | Reply::Refused(_) | Reply::Failed(_)) => {
+                reply
+            }
         }
     }
 

@@ -3,21 +3,25 @@
 use super::link::Link;
 use super::wire::Request;
 use super::{Caller, DiskName, HostKind, HostedUnit, Label, Member, Roster, Server, lock, open};
+use super::{Reading, open_log};
 use crate::lun::Lun;
 use crate::service::identity::Identity;
 use crate::service::node::Places;
 use crate::service::random;
 use qlog::Storage;
 use quorum_core::arbitration::Mode;
-use quorum_core::ids::{ClusterId, NodeNumber, Position};
+use quorum_core::database::{Database, Effect, Transaction, Value, What};
+use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::times::Profile;
 use scsi::device::{Data, DeviceError};
 use scsi::disk::{Disk, OpenError, Options};
 use scsi::reservation::{Answer, Key, RegisterOptions, Reply, ResetScope, Verb};
 use scsi::wire::cdb::Cdb;
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -217,7 +221,7 @@ fn a_write_that_arrives_after_a_barrier_is_not_executed() {
     let world = World::new();
     let mut link = Link::new(world.caller.clone(), world.name());
     let until = Instant::now() + BOUND;
-    link.ask(&link.hello(), until).unwrap();
+    link.connect(until).unwrap();
     let mut device = world.open_as(1).unwrap().paths[0].device.take().unwrap();
     device.reset(ResetScope::Lun, false, BOUND).unwrap();
     // This takes the attention, which would otherwise stop the write.
@@ -298,5 +302,121 @@ fn a_name_is_read_back_and_other_disks_have_none() {
         "witness:a@1.1.1.1:1/ab",
     ] {
         assert_eq!(DiskName::parse(other), None, "{other}");
+    }
+}
+
+/// Forwards connections to the server, and counts the bytes that come back.
+fn relay(server: SocketAddr, delay: Duration) -> (SocketAddr, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, received) = (
+        listener.local_addr().unwrap(),
+        Arc::<AtomicUsize>::default(),
+    );
+    let count = Arc::clone(&received);
+    let forward = move |mut from: TcpStream, mut to: TcpStream, count: Arc<AtomicUsize>| {
+        let mut buffer = vec![0; 1 << 20];
+        while let Ok(length @ 1..) = from.read(&mut buffer) {
+            std::thread::sleep(delay);
+            count.fetch_add(length, Ordering::Relaxed);
+            let _ends_with_the_next_read = to.write_all(&buffer[..length]);
+        }
+        let _closed = to.shutdown(Shutdown::Both);
+    };
+    std::thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let (far, count) = (TcpStream::connect(server).unwrap(), Arc::clone(&count));
+            let (near_too, far_too) = (near.try_clone().unwrap(), far.try_clone().unwrap());
+            std::thread::spawn(move || forward(near, far, Arc::default()));
+            std::thread::spawn(move || forward(far_too, near_too, count));
+        }
+    });
+    (address, received)
+}
+
+#[test]
+fn a_connection_that_takes_longer_than_a_command_serves_a_later_one() {
+    let mut world = World::new();
+    // Connecting needs four such delays, and a command two.
+    let (delay, bound) = (Duration::from_millis(100), Duration::from_millis(350));
+    world.address = relay(world.address, delay).0;
+    let mut link = Link::new(world.caller.clone(), world.name());
+    let roster = serde_json::to_vec(&world.roster).unwrap();
+    let mut ask = || {
+        link.ask(&Request::Roster(roster.clone()), Instant::now() + bound)
+            .map(drop)
+    };
+    assert!(ask().is_err());
+    assert!(
+        std::iter::repeat_with(ask)
+            .take(50)
+            .any(|asked| asked.is_ok())
+    );
+}
+
+#[test]
+fn a_host_sends_a_summary_in_place_of_its_log() {
+    let mut world = World::new();
+    let transaction = Transaction {
+        cluster: world.label.id,
+        position: Position {
+            epoch: Epoch(1),
+            place: 1,
+        },
+        previous: Position::START,
+        at_ms: 0,
+        owner: NodeNumber(1),
+        who: "test".into(),
+        reason: String::new(),
+        request: None,
+        what: What::Epoch {
+            mark: 7,
+            effects: vec![Effect::Set(
+                "apps/big".parse().unwrap(),
+                Value::Text("x".repeat(60_000)),
+            )],
+        },
+    };
+    let mut database = Database::new();
+    database.follow(&transaction).unwrap();
+    let unfenced = || qlog::Claim::new(qlog::Owner::default(), qlog::Fencing::Unfenced);
+    let log = qlog::open(world.lun().unfenced(), &mut ())
+        .unwrap()
+        .claim(unfenced())
+        .unwrap();
+    log.append_durable(&minicbor::to_vec(&transaction).unwrap())
+        .unwrap();
+
+    let (address, received) = relay(world.address, Duration::ZERO);
+    world.address = address;
+    let unit = world.running.as_ref().map(|(_, unit)| Arc::clone(unit));
+    let members = [world.node.fingerprint(), world.label.host].map(|key| Member {
+        name: key.to_string(),
+        fingerprint: key.to_string(),
+    });
+    let roster = Roster::new(Position::START, members.into());
+    unit.as_ref().unwrap().set_roster(roster);
+    let _host = Caller::register(world.label.id, NodeNumber(2), world.node.clone(), unit);
+    // A node's own disk refuses the commands of a summary, as an older host does.
+    for (node, copy, most) in [
+        (1, &database, 10_000),
+        (1, &Database::new(), 80_000),
+        (2, &database, 1),
+    ] {
+        let device = world.open_as(node).unwrap().paths[0].device.take().unwrap();
+        let lun = Lun::open_with(device, BOUND, Some(BOUND)).unwrap();
+        received.store(0, Ordering::Relaxed);
+        let (found, replayed) = open_log(&lun, lun.unfenced(), Reading::Claim, copy).unwrap();
+        assert!(
+            received.load(Ordering::Relaxed) < most,
+            "{received:?} bytes"
+        );
+        assert_eq!(
+            replayed.into_database().unwrap().to_bytes(),
+            database.to_bytes()
+        );
+        assert_eq!(
+            found.claim(unfenced()).unwrap().position().next,
+            qlog::Lsn(2)
+        );
     }
 }

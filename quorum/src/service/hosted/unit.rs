@@ -4,7 +4,7 @@
 //! SET, PREEMPT AND ABORT) begins a new era. Each connection has one request under way at most, so refusing the first
 //! request of every other connection in the new era refuses everything that was sent before the barrier.
 
-use super::file::{DiskFile, Opened};
+use super::file::{DiskFile, Opened, Region};
 use super::marks::Marks;
 use super::roster::Roster;
 use super::wire::{Done, Reply, Request, TRANSFER_BYTES_MAX};
@@ -192,6 +192,11 @@ impl HostedUnit {
     /// Why it no longer serves.
     pub(super) fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
+    }
+
+    /// For reading without the unit's lock, which the owner's defence needs.
+    pub(super) fn blocks(&self) -> impl qlog::Storage + use<> {
+        Region(lock(&self.state).file.handle())
     }
 
     pub(super) fn era(&self) -> u64 {

@@ -74,7 +74,8 @@ impl Compared<'_> {
                 .map(|Trouble(text, next)| finding(false, text, Some(next)))
                 .collect()
         });
-        parts.flatten().chain(self.warnings()).collect()
+        let findings = parts.flatten().chain(self.takeover());
+        findings.chain(self.warnings()).collect()
     }
 
     fn looks(&self) -> impl Iterator<Item = (&String, &Look)> {

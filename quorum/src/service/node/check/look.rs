@@ -1,10 +1,12 @@
 //! How a node looks at itself: its disk, clock, timers, networks, and the programs that its groups need.
 
 use super::super::seat::Seat;
+use super::takeover::{self, Timing};
 use crate::lun::Lun;
 use crate::service::node::disks::Finder;
 use qlog::Storage;
 use quorum_core::arbitration::{Mode, NodeNumber};
+use quorum_core::database::Database;
 use quorum_core::views::{DiskPlace, Views};
 use scsi::disk::Options;
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,12 @@ use std::time::{Duration, Instant};
 
 /// A disk that has not answered by then does not.
 const DISK_MAX: Duration = Duration::from_secs(2);
+
+/// The reads of a takeover are timed until the look has taken this long.
+const LOOK_MAX: Duration = Duration::from_millis(3500);
+
+/// They are not begun with less time than this.
+const REHEARSAL_MIN: Duration = Duration::from_secs(2);
 
 /// The disk is read so often.
 const READS: usize = 10;
@@ -43,6 +51,8 @@ pub(in crate::service::node) struct Look {
     pub(super) disk_trouble: Option<String>,
     /// The disks of a set that it does not see, each with the reason.
     pub(super) unseen: BTreeMap<String, String>,
+    /// What a takeover would need on each disk that votes.
+    pub(super) takeover: BTreeMap<String, Timing>,
     /// Addresses of members that are not heard there.
     pub(super) silent: Vec<(u8, SocketAddr)>,
     /// Programs of groups that are not there.
@@ -56,7 +66,7 @@ pub(in crate::service::node) struct Look {
 /// What is looked at.
 pub(super) struct Task {
     pub(super) seat: Seat,
-    pub(super) views: Views,
+    pub(super) copy: Database,
     /// The disks of a set, and how this host finds them.
     pub(super) disks: (Vec<DiskPlace>, Finder),
 }
@@ -64,7 +74,8 @@ pub(super) struct Task {
 impl Task {
     /// Looks. It waits for the disk.
     pub(super) fn look(self) -> Look {
-        let programs = programs(&self.views).into_keys();
+        let (until, views) = (Instant::now() + LOOK_MAX, self.copy.views());
+        let programs = programs(views).into_keys();
         let mut look = Look {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             profile: self.seat.profile.clone(),
@@ -73,23 +84,42 @@ impl Task {
             ..Look::default()
         };
         let (disks, finder) = &self.disks;
-        std::thread::scope(|threads| {
-            let looks = disks.iter().map(|place| {
-                threads.spawn(move || Some((place.name.clone(), finder.find(place).err()?)))
-            });
+        let names: Vec<_> = std::thread::scope(|threads| {
+            let looks = disks.iter();
+            let looks = looks.map(|place| threads.spawn(move || (place, finder.find(place))));
             let looks: Vec<_> = looks.collect();
-            let unseen = looks.into_iter().filter_map(|look| look.join().ok()?);
-            look.unseen = unseen.collect();
+            looks
+                .into_iter()
+                .filter_map(|look| look.join().ok())
+                .collect()
         });
+        let set = views.cluster.disks.as_ref();
+        let mut voters = Vec::new();
+        if set.is_none() {
+            voters.push(("the quorum disk".to_owned(), finder.own()));
+        }
+        for (place, name) in names {
+            match name {
+                Ok(name) if set.is_some_and(|set| set.counts(&place.wwid)) => {
+                    voters.push((place.short_name().to_string(), finder.seat_at(&name, place)));
+                }
+                Ok(_) => {}
+                Err(why) => drop(look.unseen.insert(place.name.clone(), why)),
+            }
+        }
         match read_disk(&self.seat) {
             Ok((wwid, slowest)) => (look.wwid, look.disk_us) = (wwid, micros(slowest)),
             Err(why) => look.disk_trouble = Some(why),
+        }
+        // Under SCSI-2 the owner's reservation keeps everybody else from reading.
+        if self.seat.mode() != Some(Mode::Spc2) && Instant::now() + REHEARSAL_MIN <= until {
+            look.takeover = takeover::measure(voters, &self.copy, until);
         }
         look
     }
 }
 
-fn micros(span: Duration) -> u64 {
+pub(super) fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 

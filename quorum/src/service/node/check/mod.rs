@@ -5,6 +5,7 @@
 
 mod findings;
 mod look;
+mod takeover;
 mod warnings;
 
 pub use crate::service::documents::{Check, Finding};
@@ -104,7 +105,7 @@ impl Service {
         let disks = views.cluster.disks.iter().flat_map(|set| set.all());
         let task = Task {
             seat: self.seat.clone(),
-            views: views.clone(),
+            copy: self.node.copy().database().clone(),
             disks: (disks.cloned().collect(), self.finder()),
         };
         let to = self.letters.clone();

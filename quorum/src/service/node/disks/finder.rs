@@ -64,6 +64,20 @@ impl Service {
 }
 
 impl Finder {
+    /// The disk that the seat names.
+    pub(in crate::service::node) fn own(&self) -> disk::Seat {
+        self.seat.clone()
+    }
+
+    /// The disk at this place, by this name.
+    pub(in crate::service::node) fn seat_at(&self, name: &str, place: &DiskPlace) -> disk::Seat {
+        disk::Seat {
+            disk: name.to_owned(),
+            log_bytes: place.log_bytes.map(|(from, end)| from..end),
+            ..self.seat.clone()
+        }
+    }
+
     /// The first name that leads to that disk: one that was given on this host, the seat's, the cluster's, or udev's.
     pub(in crate::service::node) fn find(&self, place: &DiskPlace) -> Result<String, String> {
         let given = DiskNames::read(&self.seat.state_dir);
@@ -87,12 +101,7 @@ impl Finder {
         let mut names: Vec<String> = names.into_iter().flatten().collect();
         names.dedup();
         for name in names {
-            let there = disk::Seat {
-                disk: name.clone(),
-                log_bytes: place.log_bytes.map(|(from, end)| from..end),
-                ..self.seat.clone()
-            };
-            let found = disk::reach(&there, LOOK_MAX);
+            let found = disk::reach(&self.seat_at(&name, place), LOOK_MAX);
             if matches!(&found, Ok(Some(wwid)) if *wwid == place.wwid) {
                 return Ok(name);
             }

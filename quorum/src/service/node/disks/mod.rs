@@ -155,9 +155,13 @@ impl Service {
                     left.into_iter().for_each(|one| one.contender.leave());
                 }
                 Output::Arbiter(slot, order) => self.at(slot, |one| one.contender.order(order)),
-                Output::Claim(slot, claim) => self.at(slot, |one| one.claim(*claim)),
+                Output::Claim(slot, claim) => self.at(slot, |one| {
+                    one.claim(*claim, self.node.copy().database().clone());
+                }),
                 Output::Log(slot, job) => self.at(slot, |one| one.writer.perform(job)),
-                Output::Look(slot) => self.at(slot, |one| one.contender.look()),
+                Output::Look(slot) => self.at(slot, |one| {
+                    one.contender.look_with(self.node.copy().database().clone());
+                }),
                 Output::Uses(slot, place) => self.use_disk(slot, &place),
                 Output::KeepSeat => self.write_seat(),
                 Output::HasReturned => {

@@ -4,6 +4,7 @@ use crate::arbiter::Ownership;
 use crate::service::disk::{self, Contender, Writer};
 use crate::service::node::Letter;
 use quorum_core::Instant;
+use quorum_core::database::Database;
 use quorum_core::tenancy::custody::{LogClaim, News, Slot};
 use std::io;
 use std::sync::mpsc::Sender;
@@ -43,9 +44,9 @@ impl OpenSlot {
     }
 
     /// Nothing comes of it when the hold has just ended; the custody is about to hear of that.
-    pub(super) fn claim(&self, claim: LogClaim) {
+    pub(super) fn claim(&self, claim: LogClaim, copy: Database) {
         if let (Some(lun), Some(ownership)) = (self.contender.lun(), &self.ownership) {
-            self.writer.claim_on(claim, lun, ownership.clone());
+            self.writer.claim_on(claim, lun, ownership.clone(), copy);
         }
     }
 

@@ -1,0 +1,60 @@
+//! Times the reads of a takeover on one quorum disk. It changes nothing, and disturbs no owner.
+
+use super::Seat;
+use super::contender::open;
+use crate::service::hosted::{Reading, open_log};
+use qlog::Storage;
+use quorum_core::database::Database;
+use scsi::disk::Purpose;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
+
+/// The round trip is the fastest of this many small reads, since load only adds to it.
+const SAMPLES: usize = 5;
+
+/// What was measured.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::service) struct Rehearsal {
+    pub(in crate::service) round_trip: Duration,
+    /// How long the log was read.
+    pub(in crate::service) read: Duration,
+    /// The read has ended in the time that there was.
+    pub(in crate::service) is_complete: bool,
+}
+
+/// Returns by `until`. None if the disk cannot be read, or its round trip is not known by then.
+pub(in crate::service) fn rehearse(
+    seat: Seat,
+    copy: Database,
+    until: Instant,
+) -> Option<Rehearsal> {
+    let left = move || until.saturating_duration_since(Instant::now());
+    let (report, times) = channel();
+    let measure = move || {
+        // A round trip above the limit of a command has to be measured, too.
+        let (_, lun) = open(&seat, Purpose::Verb, left(), left()).ok()?;
+        let mut block = qlog::Aligned::zeroed(lun.reader().block_bytes() as usize);
+        let mut samples = [Duration::ZERO; SAMPLES];
+        for sample in &mut samples {
+            let began = Instant::now();
+            lun.reader().read_at(0, &mut block).ok()?;
+            *sample = began.elapsed();
+        }
+        report.send(samples.into_iter().min()?).ok()?;
+        lun.pace_for(seat.times.command_bound);
+        let began = Instant::now();
+        // A log that is being written may not open, which takes as long.
+        drop(open_log(&lun, lun.reader(), Reading::Look, &copy));
+        report.send(began.elapsed()).ok()
+    };
+    let thread = std::thread::Builder::new().name("rehearsal".into());
+    thread.spawn(measure).ok()?;
+    let round_trip = times.recv_timeout(left()).ok()?;
+    let allowed = left();
+    let read = times.recv_timeout(allowed).ok();
+    Some(Rehearsal {
+        round_trip,
+        read: read.unwrap_or(allowed),
+        is_complete: read.is_some(),
+    })
+}

@@ -1,0 +1,218 @@
+//! A host reads the log on its own disk, and sends a node only the result.
+//!
+//! Reading a log block by block moves several megabytes in dozens of round trips. A summary has the
+//! log's outline and the digest of its database. It has the database itself only if the node's copy
+//! has another digest.
+//!
+//! The two commands are vendor-specific SCSI commands. A host that does not know them refuses them,
+//! and the node reads the blocks. So it does for its own disk, and for a log that does not open.
+//!
+//! | byte | SUMMARIZE | READ SUMMARY |
+//! |---|---|---|
+//! | 0 | 0xc0 | 0xc1 |
+//! | 1 | version | version |
+//! | 2 | purpose | purpose |
+//! | 8..16 | the digest of the node's copy | offset and length, 4 bytes each |
+//!
+//! SUMMARIZE returns the summary's length in 4 bytes and its first bytes; READ SUMMARY the others.
+
+use super::lock;
+use super::unit::HostedUnit;
+use super::wire::{Done, Request, TRANSFER_BYTES_MAX};
+use crate::lun::Lun;
+use minicbor::{Decode, Encode};
+use qlog::{OpenError, Recovered, Storage};
+use quorum_core::database::Database;
+use quorum_core::tenancy::custody::Replayed;
+use scsi::wire::cdb::Cdb;
+use scsi::wire::sense::Sense;
+use scsi::wire::status::Status;
+use std::io;
+use std::ops::Range;
+use std::sync::Mutex;
+use std::time::Duration;
+
+const SUMMARIZE: u8 = 0xc0;
+const READ_SUMMARY: u8 = 0xc1;
+
+/// It changes whenever an older host would replay a log to another database than the node.
+const VERSION: u8 = 1;
+
+/// What fits into the first window of a TCP connection.
+const FIRST_BYTES: usize = 12 << 10;
+
+const SUMMARY_BYTES_MAX: usize = Database::SNAPSHOT_BYTES_MAX + (128 << 10);
+
+/// A small machine may need this long to replay a full log.
+const SUMMARIZE_MAX: Duration = Duration::from_secs(3);
+
+/// One log is replayed at a time, which bounds the memory of a witness.
+static REPLAYING: Mutex<()> = Mutex::new(());
+
+/// Why a node reads a log. One read of each kind may be under way on a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::service) enum Reading {
+    Look = 0,
+    Claim = 1,
+}
+
+#[derive(Encode, Decode)]
+struct Summary {
+    #[cbor(n(0), with = "minicbor::bytes")]
+    outline: Vec<u8>,
+    #[n(1)]
+    digest: u64,
+    #[cbor(n(2), with = "minicbor::bytes")]
+    database: Option<Vec<u8>>,
+}
+
+/// Opens the log on any quorum disk; `storage` is one of `lun`. `copy` is this node's database.
+pub(in crate::service) fn open_log<S: Storage + Clone>(
+    lun: &Lun,
+    storage: S,
+    reading: Reading,
+    copy: &Database,
+) -> Result<(Recovered<S>, Replayed), OpenError> {
+    let summary = match lun.is_hosted().then(|| fetch(lun, reading, copy.digest())) {
+        Some(Ok(summary)) => summary,
+        Some(Err(source)) if reading == Reading::Claim => {
+            let what = "the summary of the log";
+            return Err(OpenError::Read {
+                what,
+                offset: 0,
+                source,
+            });
+        }
+        Some(Err(_)) | None => None,
+    };
+    if let Some(opened) = summary.and_then(|summary| summary.open(storage.clone(), copy)) {
+        return Ok(opened);
+    }
+    let mut replayed = Replayed::default();
+    Ok((qlog::open(storage, &mut replayed)?, replayed))
+}
+
+/// None if the host gives no summary.
+fn fetch(lun: &Lun, reading: Reading, digest: u64) -> io::Result<Option<Summary>> {
+    let command = |code: u8, argument: u64| {
+        let mut bytes = [0; 16];
+        bytes[..3].copy_from_slice(&[code, VERSION, reading as u8]);
+        bytes[8..].copy_from_slice(&argument.to_be_bytes());
+        Cdb::new(&bytes).expect("16 bytes are a CDB")
+    };
+    let mut first = vec![0; FIRST_BYTES];
+    let moved = lun.ask(&command(SUMMARIZE, digest), &mut first, SUMMARIZE_MAX)?;
+    first.truncate(moved.unwrap_or(0));
+    let Some((length, start)) = first.split_first_chunk() else {
+        return Ok(None);
+    };
+    let length = u32::from_be_bytes(*length) as usize;
+    if !(start.len()..=SUMMARY_BYTES_MAX).contains(&length) {
+        return Ok(None);
+    }
+    let mut bytes = start.to_vec();
+    bytes.resize(length, 0);
+    lun.fetch(&mut bytes[start.len()..], |piece| {
+        let offset = (first.len() + piece.start) as u64;
+        command(READ_SUMMARY, offset << 32 | piece.len() as u64)
+    })?;
+    Ok(minicbor::decode(&bytes).ok())
+}
+
+impl Summary {
+    fn of(unit: &HostedUnit, known: u64) -> Option<Self> {
+        let _alone = lock(&REPLAYING);
+        let mut replayed = Replayed::default();
+        let log = qlog::open(unit.blocks(), &mut replayed).ok()?;
+        let database = replayed.into_database()?;
+        Some(Self {
+            outline: log.outline(),
+            digest: database.digest(),
+            database: (database.digest() != known).then(|| database.to_bytes()),
+        })
+    }
+
+    fn open<S: Storage>(self, storage: S, copy: &Database) -> Option<(Recovered<S>, Replayed)> {
+        let database = match &self.database {
+            Some(bytes) => Database::from_bytes(bytes).ok()?,
+            None => copy.is_sound().then(|| copy.clone())?,
+        };
+        let log = Recovered::from_outline(storage, &self.outline)?;
+        let is_right = database.digest() == self.digest;
+        let replayed = Replayed::elsewhere(&log, database);
+        is_right.then_some((log, replayed))
+    }
+}
+
+/// One of the two commands, as the host sees it.
+pub(super) struct Question {
+    code: u8,
+    reading: usize,
+    argument: u64,
+}
+
+impl Question {
+    pub(super) fn of(request: &Request) -> Option<Self> {
+        let Request::Command { cdb, .. } = request else {
+            return None;
+        };
+        let ([code, version, reading, ..], argument) = cdb.split_first_chunk::<8>()?;
+        let argument = u64::from_be_bytes(argument.try_into().ok()?);
+        let is_known = matches!(*code, SUMMARIZE | READ_SUMMARY) && *version == VERSION;
+        (is_known && *reading <= Reading::Claim as u8).then_some(Self {
+            code: *code,
+            reading: usize::from(*reading),
+            argument,
+        })
+    }
+}
+
+/// The summaries that one connection has not read to their ends.
+#[derive(Default)]
+pub(super) struct Summaries([Vec<u8>; 2]);
+
+impl Summaries {
+    pub(super) fn answer(&mut self, unit: &HostedUnit, question: &Question) -> Done {
+        let kept = &mut self.0[question.reading];
+        let range = if question.code == SUMMARIZE {
+            *kept = summarize(unit, question.argument).unwrap_or_default();
+            0..kept.len().min(FIRST_BYTES)
+        } else {
+            piece(question.argument)
+        };
+        let Some(data) = kept.get(range.clone()).filter(|data| !data.is_empty()) else {
+            return Done {
+                status: Status::CHECK_CONDITION.0,
+                sense: Sense::INVALID_FIELD_IN_CDB.fixed().to_vec(),
+                ..Done::default()
+            };
+        };
+        let data = data.to_vec();
+        if range.end == kept.len() {
+            *kept = Vec::new();
+        }
+        Done {
+            data,
+            ..Done::default()
+        }
+    }
+}
+
+fn piece(argument: u64) -> Range<usize> {
+    let [offset, length] = [argument >> 32, argument & u64::from(u32::MAX)]
+        .map(|number| usize::try_from(number).unwrap_or(usize::MAX));
+    offset..offset.saturating_add(length.min(TRANSFER_BYTES_MAX))
+}
+
+/// The summary behind its length. A new thread has ordinary priority, unlike that of a connection.
+fn summarize(unit: &HostedUnit, known: u64) -> Option<Vec<u8>> {
+    std::thread::scope(|threads| {
+        let thread = std::thread::Builder::new().name("qctl-summary".into());
+        let summary = thread.spawn_scoped(threads, || {
+            let mut bytes = Vec::new();
+            super::wire::send(&mut bytes, &Summary::of(unit, known)?).ok()?;
+            Some(bytes)
+        });
+        summary.ok()?.join().ok()?
+    })
+}
