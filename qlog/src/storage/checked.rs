@@ -143,6 +143,12 @@ impl<S: Storage> Storage for CheckedReads<'_, S> {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        // A direct read refuses a part of a block, as at the end of a file that was cut off. That is a
+        // fact about the region, and no later attempt would do better.
+        let block = u64::from(self.block_bytes());
+        if !offset.is_multiple_of(block) || !(buffer.len() as u64).is_multiple_of(block) {
+            return self.storage.read_at(offset, buffer);
+        }
         let (_, kind, why) = match self.failure.get() {
             Some(failure) => failure,
             None => match self.read_with_retries(offset, buffer) {
