@@ -25,8 +25,8 @@ fn a_check_looks_at_every_node_and_names_what_is_missing_where() {
     assert_eq!(said.document["seen_by"], "b");
     until("the reads of a takeover to be timed", || {
         let said = world.run("b", &["cluster", "check"]);
-        let text = about(&said, "takeover").first()?["text"].as_str()?;
-        text.contains(" reaches the quorum disk in ").then_some(())
+        let text = about(&said, "times").last()?["text"].as_str()?;
+        text.contains(" and reads its log in ").then_some(())
     });
 
     world.program("a", "only-on-a");

@@ -19,7 +19,7 @@ pub struct Check {
 /// One thing that was looked at.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
-    /// `nodes`, `disk`, `times`, `clocks`, `networks`, `versions`, `programs`, `takeover` or `alerts`.
+    /// `nodes`, `disk`, `times`, `clocks`, `networks`, `versions`, `programs` or `alerts`.
     pub about: String,
     /// It is as it should be.
     pub good: bool,

@@ -97,7 +97,7 @@ impl Timing {
             (format!("{estimate}; the slowest path: {measured}"), None)
         };
         Finding {
-            about: "takeover".to_owned(),
+            about: "times".to_owned(),
             good: next.is_none(),
             text,
             next: next.map(str::to_owned),
