@@ -1,10 +1,10 @@
 //! `qctl node`: the machines of the cluster.
 
-use super::change::Change;
+use super::change::{Change, Outcome};
 use super::host::Host;
-use super::listen::address;
+use super::listen::{address, lost_address};
 use super::upgrade::WithVersions;
-use super::{shutdown, status};
+use super::{place, shutdown, status};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use quorum::service::requests::{
@@ -148,7 +148,7 @@ impl Args {
             }
             Verb::Set(args) => {
                 let settings = node_settings(args.node, &args.settings)?;
-                args.change.make(context, &settings)
+                set(context, &args.change, &settings)
             }
             Verb::Pause(args) => {
                 let (node, keep) = (named(args.node, &args.change.host)?, args.keep);
@@ -171,6 +171,31 @@ impl Args {
             Verb::Clear(Named { node, change }) => change.make(context, &ClearNode { node }),
         }
     }
+}
+
+/// Changes a node's name or addresses. Its service restarts for that, so on the node itself the
+/// command waits for the restart: otherwise the next command could lose its connection.
+fn set(context: &mut Context, change: &Change, settings: &SetNode) -> Result<Exit, Failure> {
+    let is_local = super::remote::destination().is_none();
+    let waits = is_local && change.is_patient() && !change.is_dry_run();
+    // An unreadable seat means that the caller may not make the change either.
+    let seat = place::seat(&change.host).ok().flatten();
+    let Some(mut seat) = seat.filter(|seat| waits && seat.own_name == settings.node) else {
+        return change.make(context, settings);
+    };
+    let changed = change.ask(context, settings)?;
+    if let Some(name) = &settings.name {
+        seat.own_name.clone_from(name);
+    }
+    if !settings.addresses.is_empty() {
+        seat.listen.clone_from(&settings.addresses);
+    }
+    // The service does not restart while the machine lacks one of the addresses.
+    if lost_address(&seat).is_none() {
+        place::wait_for_restart(&change.host, &seat);
+    }
+    context.output.report(&Outcome(changed))?;
+    Ok(Exit::Done)
 }
 
 /// The settings that say what groups may take on a node.

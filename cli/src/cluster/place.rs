@@ -164,15 +164,7 @@ pub(super) fn take(host: &Host, reseat: &Reseat) -> Result<(), Failure> {
     let state = host.places().state;
     if start::answers(host) {
         host.ask(reseat, LOOK_MAX)?;
-        let until = Instant::now() + ENDS_WITHIN;
-        // The seat is written when the old life is over.
-        let is_taken = || {
-            let now = Seat::read(&state).ok().flatten();
-            now.is_some_and(|now| now == reseat.seat)
-        };
-        while !(is_taken() && start::answers(host)) && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_for_restart(host, &reseat.seat);
         // If the new life did not come about, that tells why.
         return start::service(host);
     }
@@ -187,4 +179,17 @@ pub(super) fn take(host: &Host, reseat: &Reseat) -> Result<(), Failure> {
         let message = format!("{}: {why}", state.display());
         Failure::new(Exit::CannotOpen, message, "make room there, and try again")
     })
+}
+
+/// Waits, for a limited time, until the service has restarted with this seat.
+pub(super) fn wait_for_restart(host: &Host, seat: &Seat) {
+    let until = Instant::now() + ENDS_WITHIN;
+    // The seat is written when the old life is over.
+    let is_taken = || {
+        let now = Seat::read(&host.places().state).ok().flatten();
+        now.is_some_and(|now| now == *seat)
+    };
+    while !(is_taken() && start::answers(host)) && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }

@@ -116,3 +116,14 @@ fn a_node_gets_another_name_and_address_while_its_group_runs() {
     assert_eq!(moved["result"], "web is online on a");
     world.run("b", &["group", "move", "web", "web2"]).done();
 }
+
+#[test]
+fn node_set_returns_only_after_the_own_service_has_restarted() {
+    let world = World::cluster(&["a"]);
+    let address = world.address("b");
+    let set = format!("node set a address={address} name=first");
+    world.typed("a", &set).done();
+    let seat = std::fs::read_to_string(world.file("a").join("state/seat.json")).unwrap();
+    assert!(seat.contains(&address) && seat.contains("first"), "{seat}");
+    world.typed("a", "config set apps/n=1").done();
+}

@@ -77,11 +77,7 @@ fn a_new_group_names_the_nodes_that_lack_its_program() {
 }
 
 fn warnings(world: &World, host: &str) -> Vec<Value> {
-    // A service that has got another address starts again, and does not answer for a moment.
-    let check = until("a check", || {
-        let check = world.typed(host, "cluster check").document;
-        check["findings"].is_array().then_some(check)
-    });
+    let check = world.typed(host, "cluster check").document;
     let findings = check["findings"].as_array().unwrap().iter();
     let warnings = findings.filter(|one| one["good"] == true && !one["next"].is_null());
     warnings.cloned().collect()
