@@ -1,10 +1,41 @@
 //! `qctl config watch` tells what stands at a key and then each change, without a gap, whatever happens to the service; and
 //! Prometheus asks a node how it is.
 
-use crate::world::{World, until};
-use serde_json::json;
+use crate::world::{Watch, World, until};
+use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
+
+fn epoch(document: &Value) -> u64 {
+    let position = document["position"].as_str().unwrap();
+    position.split('.').next().unwrap().parse().unwrap()
+}
+
+/// Waits until a watch on `apps/shop` reports that the limit is `new`, and returns that document.
+/// `last` is the one before it.
+///
+/// The change must be the next document, unless a new term has begun, as it does when the disk
+/// stalls. The node may then have read records from the log that its replica lacked, and the watch
+/// starts over with a snapshot from before or after the change.
+fn next_limit(world: &World, watch: &mut Watch, last: &Value, new: Option<&str>) -> Value {
+    let after = new.map_or(json!({}), |new| json!({ "apps/shop/limit": new }));
+    loop {
+        let next = watch.next();
+        if next["anew"] == false {
+            let deleted = json!(Vec::from_iter(new.is_none().then_some("apps")));
+            assert_eq!((&next["set"], &next["deleted"]), (&after, &deleted));
+            return next;
+        }
+        until("the new term that explains the snapshot", || {
+            let status = world.run("a", &["status"]).document;
+            (epoch(&status) > epoch(last)).then_some(())
+        });
+        if next["set"] == after {
+            return next;
+        }
+        assert_eq!(next["set"], last["set"], "a watch never goes back");
+    }
+}
 
 #[test]
 fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
@@ -19,31 +50,19 @@ fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
     );
     set("apps/shops/limit=7");
     set("apps/shop/limit=2");
-    let second = watch.next();
-    assert_eq!(second["set"], json!({"apps/shop/limit": "2"}));
-    assert_eq!(second["anew"], false);
+    let second = next_limit(&world, &mut watch, &first, Some("2"));
 
     world.kill_service("a");
     world.run("a", &["cluster", "start"]).done();
     set("apps/shop/limit=3");
-    let mut second = watch.next();
-    if second["set"]["apps/shop/limit"] != "3" {
-        // Killed before it had stored all that it had reported, the service begins anew, before or after that change.
-        assert_eq!(second["anew"], true);
-        second = watch.next();
-    }
-    assert_eq!(second["set"], json!({"apps/shop/limit": "3"}));
+    let third = next_limit(&world, &mut watch, &second, Some("3"));
     world.run("a", &["config", "delete", "apps"]).done();
-    let third = watch.next();
-    assert_eq!(
-        (&third["anew"], &third["deleted"]),
-        (&false.into(), &json!(["apps"]))
-    );
+    next_limit(&world, &mut watch, &third, None);
 
-    // Whoever was cut off goes on by itself in the same way.
-    let position = second["position"].as_str().unwrap();
+    // A client that lost its connection resumes in the same way.
+    let position = third["position"].as_str().unwrap();
     let again = ["config", "watch", "apps/shop", "--after", position];
-    assert_eq!(world.watch("a", &again).next(), third);
+    next_limit(&world, &mut world.watch("a", &again), &third, None);
     let nonsense = ["config", "watch", "apps", "--after", "yesterday"];
     world.run("a", &nonsense).refused(1, "is not a position");
 }
