@@ -159,6 +159,8 @@ impl Membership {
         self.grants.applied(self.applied);
         if let Some(term) = self.term.as_mut().filter(|term| !term.over) {
             term.epoch = Some(position.epoch);
+            // The last epoch may have ended before its record that a node is known was durable.
+            term.known.clear();
             term.begun = term.begun.max(position);
             let end = term.proof + self.times.lease;
             self.grants.act_until(end);

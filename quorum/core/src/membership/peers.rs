@@ -227,6 +227,13 @@ impl Membership {
         }
     }
 
+    /// The log did not take the record for [`Output::Known`], so that output is due again.
+    pub(crate) fn repeat_known(&mut self, node: NodeNumber) {
+        if let Some(term) = &mut self.term {
+            term.known.remove(&node);
+        }
+    }
+
     /// May this node touch the quorum disk at all?
     pub(super) fn may_contend(&self) -> bool {
         match self.nodes.get(&self.me) {

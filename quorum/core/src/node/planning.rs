@@ -113,10 +113,14 @@ impl Node {
     /// All others know the new node: it is one like any other from now on.
     pub(super) fn known(&mut self, now: Now, node: NodeNumber) {
         let name = self.name_of(node).map(str::to_owned);
-        if let (Some(name), Some(ordering)) = (name, self.local_copy.ordering()) {
+        let ordering = name.zip(self.local_copy.ordering());
+        let ordered = ordering.and_then(|(name, ordering)| {
             let effects = named::is_known(&name);
             let reason = format!("every node knows {name}");
-            ordering.order(now.clock.wall_ms, "membership", reason, effects);
+            ordering.order(now.clock.wall_ms, "membership", reason, effects)
+        });
+        if ordered.is_none() {
+            self.membership.repeat_known(node);
         }
     }
 
