@@ -182,3 +182,48 @@ fn events_are_resumed_by_number_and_released_paths_answer_as_they_did() {
     assert_eq!(get(&world, "/status").with(200)["cluster"], "alpha");
     assert_eq!(get(&world, "/v1/whoami").with(200)["may"], "administer");
 }
+
+#[test]
+fn the_service_refuses_invalid_resources_and_the_group_keeps_running() {
+    let world = World::cluster(&["a"]);
+    world.create_witness("a", "web").done();
+    let before = world.runs_on("web");
+    let key = "groups/web/resources/service/parameters/command";
+    let set = "/resources/web/service/set";
+    let command = |text: &str| json!({ "settings": { "command": text } });
+    let group = |kind: &str| json!({ "resources": [{ "name": "main", "kind": kind }] });
+    for (path, body, status, words) in [
+        (set, command(""), 400, "no parameter"),
+        (set, command("sleep '600"), 400, "web.service is invalid"),
+        (
+            "/config",
+            json!({ "entries": { key: " " } }),
+            400,
+            "invalid",
+        ),
+        ("/config/delete", json!({ "key": key }), 400, "no parameter"),
+        (
+            "/groups/new",
+            group("comand"),
+            404,
+            "no resources of the type",
+        ),
+        ("/groups/new", group("command"), 400, "no parameter"),
+        ("/groups/new", group("unit"), 400, "new.main is invalid"),
+        (
+            "/resources/web/ip/add",
+            group("address"),
+            400,
+            "web.ip is invalid",
+        ),
+    ] {
+        for prefix in ["", "/v1", "/v1/dry-run"] {
+            let mut request = local(&world, "a", &format!("{prefix}{path}"));
+            let refused = send(request.args(["--data", &body.to_string()])).with(status);
+            let message = refused["error"]["message"].as_str().unwrap();
+            assert!(message.contains(words), "{prefix}{path}: {message}");
+            assert_eq!(refused["error"]["outcome"], "none");
+        }
+    }
+    assert_eq!(world.runs_on("web"), before);
+}

@@ -86,7 +86,9 @@ impl Judge<'_> {
                 let (field, names) = match &named {
                     Named::After(_) => ("after", &other.after),
                     Named::With(_) => ("with", &other.with),
-                    Named::Apart(_) | Named::Node(_) => ("apart", &other.apart),
+                    Named::Apart(_) | Named::Node(_) | Named::Exclusive(_) => {
+                        ("apart", &other.apart)
+                    }
                 };
                 self.forget(&mut edit, of(other, field), names, name);
             }

@@ -196,6 +196,13 @@ impl Findings<'_> {
                 self.tell(code::NO_SUCH, text);
             }
         }
+        for duplicate in views.duplicates_of(group) {
+            let ([one, other], shared) = (duplicate.resources, duplicate.shared);
+            let text = format!(
+                "{one} and {other} would both use {shared}: change one of them, or remove it first"
+            );
+            self.tell(code::REFUSED, text);
+        }
         let needs = group.resources.values();
         let needs = needs.map(|resource| (resource.name.as_str(), resource.needs.as_slice()));
         if let Some(circle) = circle(&needs.collect()) {

@@ -1,5 +1,6 @@
 //! Who names whom: by it a change is held to the objects that it can concern, however many others there are.
 
+use super::exclusive::Exclusive;
 use super::{Group, Node, Size};
 use crate::SharedMap;
 use std::net::{IpAddr, SocketAddr};
@@ -15,6 +16,8 @@ pub(crate) enum Named {
     With(String),
     /// A node that they prefer, or that may run them.
     Node(String),
+    /// Something that one of their resources needs for itself.
+    Exclusive(Exclusive),
 }
 
 /// Who has an address. Nodes come first.
@@ -117,6 +120,10 @@ impl Index {
             }
         }
         for resource in group.resources.values().filter(|_| !group.deleting) {
+            for exclusive in resource.exclusives() {
+                let entry = (Named::Exclusive(exclusive), group.name.clone());
+                note(&mut self.naming, entry, is_there);
+            }
             if let Some(address) = resource.address() {
                 let holder = Holder::Resource(group.name.clone(), resource.name.clone());
                 note(&mut self.holders, (address, holder), is_there);

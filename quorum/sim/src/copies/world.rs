@@ -105,10 +105,10 @@ impl World {
             addresses: Vec::new(),
             replaces: false,
         };
-        let resource = |index| NewResource {
+        let resource = |index: usize| NewResource {
             name: format!("data{index}"),
             kind: "postgresql".into(),
-            settings: Vec::new(),
+            settings: vec![Setting::new("port", format!("{}", 5432 + index))],
         };
         let create = Verb::CreateGroup {
             group: GROUP.into(),

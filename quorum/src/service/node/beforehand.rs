@@ -64,6 +64,7 @@ impl Service {
             return self.wanted_by_step(revisions);
         }
         let views = self.node.views();
+        Prospect::validate_change(verb, views)?;
         let mut prospects = Prospect::of(verb, views);
         if let Some(problem) = prospects.iter().find_map(Prospect::hands_on) {
             return Err(problem);

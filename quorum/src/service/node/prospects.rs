@@ -2,7 +2,7 @@
 
 use crate::kinds::handed_on::{HandedOn, by_resource, by_settings, is_known_there, script_of};
 use crate::kinds::standby::{self, Survey};
-use crate::kinds::{COMMAND, Place, argv, open};
+use crate::kinds::{self, COMMAND, Place, argv, open};
 use crate::service::admin::Problem;
 use quorum_core::change::{NewResource, Setting, Verb, code};
 use quorum_core::database::Value;
@@ -56,13 +56,39 @@ impl ProspectSeen {
 }
 
 impl Prospect {
-    /// What this change makes of resources.
+    /// What this change makes of resources, except systemd units.
+    pub(super) fn of(verb: &Verb, views: &Views) -> Vec<Self> {
+        let mut found = Self::with_units(verb, views);
+        found.retain(|one| one.kind != UNIT);
+        for one in &mut found {
+            let group = views.groups.get(&one.group);
+            one.exists = group.is_some_and(|group| group.resources.contains_key(&one.name));
+        }
+        found
+    }
+
+    /// Refuses a change that gives a resource a type or parameters with which it can never start.
+    pub(super) fn validate_change(verb: &Verb, views: &Views) -> Result<(), Problem> {
+        let prospects = Self::with_units(verb, views);
+        let mut prospects = prospects.iter();
+        prospects.try_for_each(|one| validate(&one.group, &one.name, &one.kind, &one.parameters))
+    }
+
+    /// Does the same for the resources that differ between two states of a group.
+    pub(super) fn validate_group(before: Option<&Group>, after: &Group) -> Result<(), Problem> {
+        let mut changed = after.resources.values().filter(|one| {
+            let known = before.and_then(|group| group.resources.get(&one.name));
+            known.is_none_or(|known| known.kind != one.kind || known.parameters != one.parameters)
+        });
+        changed.try_for_each(|one| validate(&after.name, &one.name, &one.kind, &one.parameters))
+    }
+
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "no other change makes resources"
     )]
-    pub(super) fn of(verb: &Verb, views: &Views) -> Vec<Self> {
-        let found = match verb {
+    fn with_units(verb: &Verb, views: &Views) -> Vec<Self> {
+        match verb {
             Verb::CreateGroup {
                 group, resources, ..
             } => {
@@ -93,15 +119,9 @@ impl Prospect {
                     .collect()
             }
             Verb::SetConfig { entries } => Self::configured(views, entries),
+            Verb::DeleteConfig { key } => Self::configured(views, &[(key.clone(), "".into())]),
             _ => Vec::new(),
-        };
-        let mut found: Vec<Self> = found;
-        found.retain(|one| one.kind != UNIT);
-        for one in &mut found {
-            let group = views.groups.get(&one.group);
-            one.exists = group.is_some_and(|group| group.resources.contains_key(&one.name));
         }
-        found
     }
 
     fn new(group: &str, new: &NewResource, all: &Kinds<'_>) -> Self {
@@ -247,6 +267,15 @@ impl Prospect {
         let program = argv(&self.parameters).ok()?.swap_remove(0);
         (!is_there(&program)).then(|| format!("there is no program {program}"))
     }
+}
+
+/// Checks parameters against their type. The result is the same on every node.
+fn validate(group: &str, name: &str, kind: &str, parameters: &Parameters) -> Result<(), Problem> {
+    kinds::about(kind).map_err(|why| Problem::new(code::NO_SUCH, why.0, "qctl resource kinds"))?;
+    kinds::check(kind, parameters).map_err(|why| {
+        let message = format!("{group}.{name} is invalid: {why}");
+        Problem::new(code::USAGE, message, format!("qctl resource kinds {kind}"))
+    })
 }
 
 /// Is it a file, as the service finds it, which runs in `/`?

@@ -80,6 +80,7 @@ impl Service {
                 continue;
             };
             let before = self.node.views().groups.get(name);
+            Prospect::validate_group(before, group)?;
             let mut prospects = Prospect::between(before, group);
             if let Some(problem) = prospects.iter().find_map(Prospect::hands_on) {
                 return Err(about(name, problem));

@@ -41,7 +41,8 @@ fn warning(about: &str, text: String, next: String) -> Finding {
 impl Compared<'_> {
     pub(super) fn warnings(&self) -> Vec<Finding> {
         let others = [self.single_node(), self.single_network()];
-        let others = others.into_iter().flatten().chain(self.alerts());
+        let others = others.into_iter().flatten().chain(self.duplicates());
+        let others = others.chain(self.alerts());
         others.chain(self.unfinished_upgrade()).collect()
     }
 
@@ -49,6 +50,17 @@ impl Compared<'_> {
         let notes = self.versions.notes.iter();
         let notes = notes.skip(usize::from(self.versions.mixed));
         notes.map(|note| warning("versions", note.text.clone(), note.next.clone()))
+    }
+
+    fn duplicates(&self) -> impl Iterator<Item = Finding> {
+        self.views.duplicates().into_iter().map(|duplicate| {
+            let ([one, other], shared) = (duplicate.resources, duplicate.shared);
+            let text = format!("{one} and {other} both use {shared}");
+            let next = format!(
+                "stop both groups, then change one of them: qctl resource set {other} KEY=VALUE"
+            );
+            warning("resources", text, next)
+        })
     }
 
     fn single_node(&self) -> Option<Finding> {

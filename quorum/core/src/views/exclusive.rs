@@ -1,0 +1,181 @@
+//! What only one resource may use: a systemd unit, a guest, a mount point, a data directory, a port.
+//!
+//! A unit or a guest in two resources could run on two nodes at once, so it is exclusive in the
+//! whole cluster. Directories and ports belong to a node, so they conflict only if one node may run
+//! both groups. Addresses have their own rules, in `change/problems.rs`.
+
+use super::{Group, Named, Resource, Views};
+use crate::migration::GUEST;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::IpAddr;
+
+/// The default port of the type `postgresql`.
+const POSTGRESQL_PORT: u16 = 5432;
+
+/// The default port of a `mirror` is this plus its minor number.
+const FIRST_MIRROR_PORT: u16 = 7700;
+
+/// One such thing, spelled so that equal things compare equal.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Exclusive {
+    Unit(String),
+    Guest(String),
+    MountPoint(String),
+    DataDirectory(String),
+    Port(u16),
+}
+
+impl fmt::Display for Exclusive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unit(name) => write!(f, "the systemd unit {name}.service"),
+            Self::Guest(name) => write!(f, "the guest {name}"),
+            Self::MountPoint(path) => write!(f, "the mount point {path}"),
+            Self::DataDirectory(path) => write!(f, "the data directory {path}"),
+            Self::Port(port) => write!(f, "the TCP port {port}"),
+        }
+    }
+}
+
+/// Two resources that use something which only one may use.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub struct Duplicate {
+    /// The resources, each as `GROUP.RESOURCE`, in alphabetical order.
+    pub resources: [String; 2],
+    /// What they share, such as `the mount point /srv`.
+    pub shared: String,
+}
+
+impl Resource {
+    /// What no other resource may use. A parameter that is missing or malformed claims nothing.
+    pub(super) fn exclusives(&self) -> Vec<Exclusive> {
+        let text = |name: &str| self.parameters.get(name).map(String::as_str);
+        let number = |name: &str| text(name)?.parse::<u16>().ok();
+        let found = match self.kind.as_str() {
+            "unit" => {
+                let name = text("unit").map(|name| name.strip_suffix(".service").unwrap_or(name));
+                vec![name.map(|name| Exclusive::Unit(name.to_owned()))]
+            }
+            GUEST => vec![text("name").map(|name| Exclusive::Guest(name.to_owned()))],
+            "filesystem" => vec![text("at").map(normalize).map(Exclusive::MountPoint)],
+            "postgresql" => vec![
+                text("data").map(normalize).map(Exclusive::DataDirectory),
+                Some(Exclusive::Port(number("port").unwrap_or(POSTGRESQL_PORT))),
+            ],
+            "mirror" => {
+                let default = || FIRST_MIRROR_PORT.checked_add(number("minor")?);
+                vec![number("port").or_else(default).map(Exclusive::Port)]
+            }
+            "probe" => vec![number("port").map(Exclusive::Port)],
+            _ => Vec::new(),
+        };
+        found.into_iter().flatten().collect()
+    }
+
+    /// The single address that its port is bound to, or `None` if it may be any address.
+    fn listen_address(&self) -> Option<IpAddr> {
+        let address: IpAddr = self.parameters.get("address")?.parse().ok()?;
+        (!address.is_unspecified()).then_some(address)
+    }
+}
+
+/// The path without empty and `.` components. Links and `..` need a host to resolve them.
+fn normalize(path: &str) -> String {
+    let parts = path.split('/').filter(|part| !["", "."].contains(part));
+    format!("/{}", parts.collect::<Vec<_>>().join("/"))
+}
+
+impl Views {
+    /// All duplicates. Changes refuse new ones, but a database of an earlier version may have some.
+    #[must_use]
+    pub fn duplicates(&self) -> BTreeSet<Duplicate> {
+        let groups = self.groups.values().filter(|group| !group.deleting);
+        groups.flat_map(|group| self.duplicates_of(group)).collect()
+    }
+
+    /// The duplicates that a resource of this group is part of.
+    pub(crate) fn duplicates_of(&self, group: &Group) -> BTreeSet<Duplicate> {
+        let mut found = BTreeSet::new();
+        for resource in group.resources.values() {
+            for exclusive in resource.exclusives() {
+                let named = Named::Exclusive(exclusive.clone());
+                let groups = self.index.naming(&named);
+                let groups = groups.filter_map(|name| self.groups.get(name));
+                let others =
+                    groups.flat_map(|other| other.resources.values().map(move |one| (other, one)));
+                let own = (group, resource);
+                for other in others.filter(|other| conflict(&exclusive, own, *other)) {
+                    let mut resources =
+                        [own, other].map(|(group, one)| format!("{}.{}", group.name, one.name));
+                    resources.sort();
+                    let shared = exclusive.to_string();
+                    found.insert(Duplicate { resources, shared });
+                }
+            }
+        }
+        found
+    }
+}
+
+/// Whether the second resource also uses this exclusive thing of the first.
+fn conflict(
+    exclusive: &Exclusive,
+    (group, resource): (&Group, &Resource),
+    (other_group, other): (&Group, &Resource),
+) -> bool {
+    let is_same = group.name == other_group.name && resource.name == other.name;
+    if is_same || !other.exclusives().contains(exclusive) {
+        return false;
+    }
+    let may_meet = group.only.is_empty()
+        || other_group.only.is_empty()
+        || (group.only.iter()).any(|node| other_group.only.contains(node));
+    match exclusive {
+        Exclusive::Unit(_) | Exclusive::Guest(_) => true,
+        Exclusive::MountPoint(_) | Exclusive::DataDirectory(_) => may_meet,
+        Exclusive::Port(_) => {
+            let addresses = resource.listen_address().zip(other.listen_address());
+            may_meet && addresses.is_none_or(|(one, other)| one == other)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::change::{Change, Setting, Verb};
+    use crate::database::{Database, Effect};
+    use crate::ids::Position;
+    use crate::placement::Seen;
+
+    #[test]
+    fn an_existing_duplicate_is_listed_and_blocks_no_other_change() {
+        let values = ["web", "two"].into_iter().flat_map(|group| {
+            [
+                ("wanted", true.into()),
+                ("resources/main/kind", "unit".into()),
+                ("resources/main/parameters/unit", "nginx".into()),
+            ]
+            .map(|(key, value)| {
+                Effect::Set(format!("groups/{group}/{key}").parse().unwrap(), value)
+            })
+        });
+        let database = Database::new().with(&values.collect::<Vec<_>>());
+        let listed = Vec::from_iter(database.views().duplicates());
+        assert_eq!(listed.len(), 1, "{listed:?}");
+        assert_eq!(listed[0].resources, ["two.main", "web.main"]);
+        assert_eq!(listed[0].shared, "the systemd unit nginx.service");
+
+        for (name, value, left) in [("stop_s", "20", 1), ("unit", "apache2", 0)] {
+            let change = Change::from(Verb::SetResource {
+                group: "two".into(),
+                resource: "main".into(),
+                settings: vec![Setting::new(name, value)],
+            });
+            let effects = change.judge(&database, &Seen::default(), Position::START);
+            let after = database.with(&effects.unwrap());
+            assert_eq!(after.views().duplicates().len(), left);
+        }
+    }
+}
