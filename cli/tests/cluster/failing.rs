@@ -1,5 +1,6 @@
 //! What runs goes on, here or elsewhere, whatever dies.
 
+use crate::namespace::{inside, shell};
 use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -174,4 +175,50 @@ fn a_change_that_had_no_answer_in_time_is_made_when_the_disk_is_back() {
         "{reported}"
     );
     assert!(reported.ends_with("is made now"), "{reported}");
+}
+
+#[test]
+fn the_service_freezes_a_group_whose_monitor_and_keeper_hang() {
+    let test = "failing::the_service_freezes_a_group_whose_monitor_and_keeper_hang";
+    inside(test, || {
+        let world = World::with_networks(&["a", "b"]);
+        world.create_witness("a", "web").done();
+        let add = "resource add web.ip address address=10.9.0.50/24";
+        world.typed("a", add).done();
+        world.typed("a", "group move web b").done();
+        let on_b = world.runs_on("web");
+
+        world.signal_monitors_and_keepers("b", Signal::SIGSTOP);
+        shell("for network in lan heart san; do ip link set b-$network nomaster; done");
+        let frozen = world.hears("b", "the service froze");
+        assert!(
+            frozen.contains("web.ip") && frozen.contains("web.service"),
+            "{frozen}"
+        );
+        shell("! ip -n b address show | grep -F 10.9.0.50");
+
+        until("a to run the group", || {
+            world.runs_on("web").starts_with("a ").then_some(())
+        });
+        let instances = world.instances("web");
+        let mut later = instances.iter().skip_while(|one| **one != on_b).skip(1);
+        assert!(later.all(|one| *one != on_b), "{instances:?}");
+    });
+}
+
+#[test]
+fn a_restarted_service_freezes_what_a_monitor_runs_that_never_answers() {
+    let world = World::cluster(&["a"]);
+    world.create_witness("a", "web").done();
+    let before = world.runs_on("web");
+    world.signal_monitors_and_keepers("a", Signal::SIGSTOP);
+    world.kill_service("a");
+    let _service = world.serve("a");
+    until("the service to answer", || world.service("a"));
+    world.hears("a", "the service froze web.service");
+    // The node replaces the instance if it has given up waiting for the monitor by now.
+    world.signal_monitors_and_keepers("a", Signal::SIGCONT);
+    let mut expected = vec![before, world.runs_on("web")];
+    expected.dedup();
+    assert_eq!(world.instances("web"), expected);
 }

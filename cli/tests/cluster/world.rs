@@ -525,6 +525,21 @@ impl World {
         }
     }
 
+    /// Sends a signal to this host's monitors and to the keepers, which are their children.
+    pub(crate) fn signal_monitors_and_keepers(&self, host: &str, signal: Signal) {
+        for monitor in self.monitors(host).iter().filter_map(|one| listener(one)) {
+            let is_keeper =
+                |one: &Pid| standing(*one).is_some_and(|(_, of)| of == monitor.as_raw());
+            for process in below(monitor)
+                .into_iter()
+                .filter(is_keeper)
+                .chain([monitor])
+            {
+                kill(process, signal).unwrap();
+            }
+        }
+    }
+
     /// The sockets of the monitors of this host.
     fn monitors(&self, host: &str) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(self.file(host).join("run"));

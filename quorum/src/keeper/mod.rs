@@ -48,7 +48,7 @@ pub use leash::{begin_session, default_sigchld, die_with_parent, hear_term, unbl
 pub use message::{Report, UNPROVED};
 pub use own::Own;
 #[cfg(feature = "cluster")]
-pub(crate) use processes::below;
+pub(crate) use processes::{below, children};
 
 /// The hidden name under which a program runs as a keeper: its first argument.
 pub const ROLE: &str = "keep-command";

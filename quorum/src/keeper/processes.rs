@@ -36,7 +36,7 @@ pub(super) fn walk(root: Pid, mut show: impl FnMut(Pid)) {
 }
 
 /// The children of this process, also those that came to it when their own parent had ended.
-pub(super) fn children(parent: Pid) -> Vec<Pid> {
+pub(crate) fn children(parent: Pid) -> Vec<Pid> {
     if lists_children() {
         listed_children(parent)
     } else {

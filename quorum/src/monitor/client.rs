@@ -249,6 +249,13 @@ impl Client {
         self.ask(MonitorOrder::Freeze { group }).map(drop)
     }
 
+    /// Orders a freeze without waiting for the monitor's answer.
+    pub(crate) fn send_freeze(&self, group: &str) -> Result<(), ClientError> {
+        let group = group.to_owned();
+        let order = MonitorOrder::Freeze { group };
+        self.send(&Request { id: None, order })
+    }
+
     /// A frozen group goes on, until then.
     ///
     /// # Errors

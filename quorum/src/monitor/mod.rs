@@ -35,6 +35,7 @@ mod ear;
 mod entry;
 mod farewell;
 pub(crate) mod output;
+pub(crate) mod outside;
 mod places;
 mod program;
 mod protocol;

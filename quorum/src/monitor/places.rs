@@ -69,7 +69,7 @@ impl Places {
             ),
             TryLockError::Error(error) => error,
         })?;
-        let [groups, ears] = ["groups", "ears"].map(|what| beside(socket, what));
+        let [groups, ears] = [groups_folder(socket), beside(socket, "ears")];
         for folder in [&groups, &ears] {
             match DirBuilder::new().mode(0o700).create(folder) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -136,16 +136,7 @@ impl Places {
 
     /// What earlier monitors have started here, and not seen to its end.
     pub(super) fn left(&self) -> Vec<(String, Note)> {
-        let entries = read_dir(&self.groups).into_iter().flatten().flatten();
-        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        let noted = |name: String| {
-            let mut text = Vec::new();
-            let file = File::open(self.groups.join(&name)).ok()?;
-            let read = file.take(NOTE_MAX).read_to_end(&mut text);
-            let note = read.ok().and_then(|_| serde_json::from_slice(&text).ok());
-            Some((name, note.unwrap_or_default()))
-        };
-        names.filter_map(noted).collect()
+        notes(&self.groups)
     }
 
     /// Kills what an earlier monitor's group has left, as far as it is known. Its keeper, if that lives, does the same. Is
@@ -178,6 +169,31 @@ impl Places {
             let _as_it_is = left.and_then(|()| Cgroup::at(ours.to_owned()).remove());
         }
     }
+}
+
+/// The folder with the files of the groups of the monitor at this socket.
+pub(super) fn groups_folder(socket: &Path) -> PathBuf {
+    beside(socket, "groups")
+}
+
+/// The directories in which those groups may have their control groups, the best first.
+pub(super) fn groups_cgroups(socket: &Path) -> Vec<PathBuf> {
+    let possible = possible_cgroups(socket).into_iter();
+    possible.map(|ours| ours.directory().join(GROUPS)).collect()
+}
+
+/// The name and the note of each file in the folder of groups.
+pub(super) fn notes(folder: &Path) -> Vec<(String, Note)> {
+    let entries = read_dir(folder).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    let noted = |name: String| {
+        let mut text = Vec::new();
+        let file = File::open(folder.join(&name)).ok()?;
+        let read = file.take(NOTE_MAX).read_to_end(&mut text);
+        let note = read.ok().and_then(|_| serde_json::from_slice(&text).ok());
+        Some((name, note.unwrap_or_default()))
+    };
+    names.filter_map(noted).collect()
 }
 
 /// A file beside the socket, named after it.

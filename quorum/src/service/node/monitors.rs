@@ -5,6 +5,7 @@
     reason = "a monitor of a later version has more states"
 )]
 
+mod backstop;
 mod links;
 mod news;
 mod units;
@@ -13,10 +14,12 @@ use crate::host::now;
 use crate::monitor::{
     Client, ClientError, News as Told, Program, Refusal, Start, State as Kept, Status,
 };
+use backstop::Backstop;
 use links::{Brought, COMMON, Letter as LinkLetter, Links, Reached};
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::{Found, News, Order, Spec, State, Unit};
+use quorum_core::times::ClusterTimes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -98,7 +101,8 @@ impl Monitors {
         program: PathBuf,
         socket: &Path,
         surroundings: Surroundings,
-        tell: impl Fn(Heard) + Send + 'static,
+        times: &ClusterTimes,
+        tell: impl Fn(Heard) + Clone + Send + 'static,
     ) -> std::io::Result<Self> {
         let (letters, mailbox) = channel();
         let to = letters.clone();
@@ -106,7 +110,10 @@ impl Monitors {
             let _ended = to.send(Letter::Link(letter));
         });
         let reached = links.all_reached();
+        let (folder, report) = (socket.parent().unwrap_or(socket).to_owned(), tell.clone());
+        let report = move |text| report(Heard::Trouble(text));
         let supervisor = Supervisor {
+            backstop: Backstop::start(reached.clone(), folder, times, report)?,
             look_at: now() + LOOK,
             surroundings,
             tell: Box::new(tell),
@@ -206,6 +213,7 @@ struct Supervisor {
     surroundings: Surroundings,
     tell: Box<dyn Fn(Heard) + Send>,
     links: Links,
+    backstop: Backstop,
     /// The monitor of what starts now and wants none of its own.
     common: String,
     /// Every monitor so far has the kernel's freezer.
@@ -221,6 +229,7 @@ struct Supervisor {
 impl Supervisor {
     fn run(mut self, mailbox: &Receiver<Letter>) {
         for name in self.links.known() {
+            self.backstop.inherit(&name);
             self.links.reach(&name);
             self.unheard.insert(name);
         }
@@ -274,7 +283,10 @@ impl Supervisor {
 
     fn hear(&mut self, monitor: &str, brought: Brought) {
         match brought {
-            Brought::News(Told::Changed(status)) => self.changed(&status),
+            Brought::News(Told::Changed(status)) => {
+                self.backstop.observe(monitor, &status);
+                self.changed(&status);
+            }
             Brought::News(Told::Gone) => {
                 let why = "the monitor has ended; a new one is started".into();
                 (self.tell)(Heard::Trouble(why));
@@ -300,6 +312,7 @@ impl Supervisor {
                 self.all_freeze &= client.has_freezer();
                 (self.tell)(Heard::Freezer(self.all_freeze));
                 self.links.reached(monitor, client);
+                self.backstop.observe_all(monitor, &list);
                 if self.unheard.remove(monitor) {
                     self.adopt(monitor, list);
                 } else {
@@ -439,6 +452,7 @@ impl Supervisor {
                 for name in names {
                     if let Some(tracked) = self.units.get_mut(&name) {
                         tracked.thaws_until = Some(until);
+                        self.backstop.allow(&tracked.monitor, &name);
                     }
                     self.with_unit(&name, |client| {
                         let thawed = client.thaw(&name, until);
@@ -534,6 +548,7 @@ impl Supervisor {
                 continue;
             };
             let start = start.until(self.links.until());
+            self.backstop.allow(monitor, name);
             match client.start(&start) {
                 // It may have begun. What becomes of it is news, or ends with its monitor.
                 Ok(()) | Err(ClientError::Silent) => {

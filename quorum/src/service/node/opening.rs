@@ -173,9 +173,15 @@ impl Service {
         })?;
         networks::watch(letters.clone(), fitness.of_networks())?;
         let to = letters.clone();
-        let monitors = Monitors::start(program, &places.monitor(), surroundings, move |heard| {
-            let _ended = to.send(Letter::Monitor(heard));
-        })?;
+        let monitors = Monitors::start(
+            program,
+            &places.monitor(),
+            surroundings,
+            &times,
+            move |heard| {
+                let _ended = to.send(Letter::Monitor(heard));
+            },
+        )?;
         let to = journal.clone();
         let store_writer = StoreWriter::start(store, copy.database().clone(), move |notice| {
             to.tell(telling::of_store(&notice));

@@ -44,6 +44,15 @@ impl Reached {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The deadline that the monitors were last given.
+    pub(super) fn until(&self) -> Instant {
+        self.lock().until
+    }
+
+    pub(super) fn client(&self, name: &str) -> Option<Arc<Client>> {
+        self.lock().by_name.get(name).cloned()
+    }
+
     pub(super) fn prolong_all(&self, until: Instant) {
         let mut clients = self.lock();
         clients.until = until;
@@ -52,6 +61,11 @@ impl Reached {
             let _gone = client.prolong_all(until);
         }
     }
+}
+
+/// The socket of the monitor with this name.
+pub(super) fn socket_in(folder: &Path, name: &str) -> PathBuf {
+    folder.join(format!("{name}.sock"))
 }
 
 pub(super) struct Links {
@@ -93,7 +107,7 @@ impl Links {
     }
 
     fn socket(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.sock"))
+        socket_in(&self.folder, name)
     }
 
     /// Connects to it, or starts it, unless that is being done.
@@ -139,7 +153,7 @@ impl Links {
 
     /// Until when all that runs may go on. Whoever is reached after it was prolonged has yet to hear that.
     pub(super) fn until(&self) -> Instant {
-        self.reached.lock().until
+        self.reached.until()
     }
 
     /// Is this the number of the present connection to it?
@@ -164,7 +178,7 @@ impl Links {
     }
 
     pub(super) fn client(&self, name: &str) -> Option<Arc<Client>> {
-        self.reached.lock().by_name.get(name).cloned()
+        self.reached.client(name)
     }
 
     /// Asks all for a sign of life. Those that have left so many questions open hang, and are killed: their names.

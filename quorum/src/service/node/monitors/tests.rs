@@ -3,8 +3,9 @@
 use super::units::{name_of, text_of, unknown_spec};
 use super::{Heard, Monitors, Surroundings};
 use crate::host::now;
-use quorum_core::ids::{Epoch, Position};
+use quorum_core::ids::{Epoch, Mode, Position};
 use quorum_core::resource::{Found, News, Order, Unit};
+use quorum_core::times::{ClusterTimes, Profile};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -43,9 +44,16 @@ impl Stage {
             silent: Vec::new(),
         };
         let socket = folder.join("monitor.sock");
-        let monitors = Monitors::start("/bin/false".into(), &socket, surroundings, move |heard| {
-            let _over = tell.send(heard);
-        });
+        let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
+        let monitors = Monitors::start(
+            "/bin/false".into(),
+            &socket,
+            surroundings,
+            &times,
+            move |heard| {
+                let _over = tell.send(heard);
+            },
+        );
         Self {
             folder,
             listeners: listeners.unwrap(),
