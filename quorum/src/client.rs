@@ -160,7 +160,7 @@ impl App {
         }
     }
 
-    /// The settings below `apps/APPLICATION/`.
+    /// The settings below `apps/APPLICATION/`. They may be out of date on a node that is cut off.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -173,6 +173,17 @@ impl App {
             ANSWER_MAX,
         )?;
         Ok(relative(&below, &values))
+    }
+
+    /// The same settings, with every change that was acknowledged before this call on any node.
+    ///
+    /// # Errors
+    /// [`AdminError`], also if this node cannot reach the owner of the quorum disk.
+    pub fn latest_settings(&self, application: &str) -> Result<Settings, AdminError> {
+        let below = format!("apps/{application}");
+        let request = GetConfig { below };
+        let reading = self.client.read_latest(&request, ANSWER_MAX)?;
+        Ok(relative(&request.below, &reading.value))
     }
 
     /// Calls `each` with all of those settings, now and after every change, until it returns false. It goes on across restarts

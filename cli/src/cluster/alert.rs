@@ -80,6 +80,7 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
+                host.warn_if_stale(context);
                 context.output.report(&Alerts::of(&host)?)?;
                 Ok(Exit::Done)
             }

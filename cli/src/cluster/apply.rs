@@ -36,12 +36,12 @@ Examples:
   qctl config export > alpha.toml")]
 pub(super) struct Export {
     #[command(flatten)]
-    host: Host,
+    read: super::reads::Read,
 }
 
 impl Export {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let file = self.host.ask(&ExportConfig {}, LOOK_MAX)?;
+        let file = self.read.ask(context, &ExportConfig {})?;
         context.output.report(&Exported(file))?;
         Ok(Exit::Done)
     }

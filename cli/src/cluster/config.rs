@@ -1,13 +1,13 @@
 //! `qctl config`: the cluster's database, key by key.
 
 use super::change::Change;
-use super::host::Host;
+use super::reads::Read;
 use super::{apply, watch};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Report;
 use quorum::service::admin::check_name;
-use quorum::service::requests::{DeleteConfig, SetConfig};
+use quorum::service::requests::{DeleteConfig, GetConfig, SetConfig};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -51,7 +51,7 @@ struct Key {
     /// The key, such as apps/shop/limit
     key: String,
     #[command(flatten)]
-    host: Host,
+    read: Read,
 }
 
 #[derive(clap::Args, Debug)]
@@ -59,7 +59,7 @@ struct Below {
     /// The key (default: all keys)
     key: Option<String>,
     #[command(flatten)]
-    host: Host,
+    read: Read,
 }
 
 #[derive(clap::Args, Debug)]
@@ -99,8 +99,8 @@ impl Args {
     /// Runs the verb.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
-            Verb::Get(Key { key, host }) => {
-                let values = host.config(&key)?;
+            Verb::Get(Key { key, read }) => {
+                let values = read.ask(context, &GetConfig { below: key.clone() })?;
                 let Some(value) = values.get(&key) else {
                     let message = format!("nothing stands at {key}");
                     let next = if values.is_empty() {
@@ -114,8 +114,9 @@ impl Args {
                 context.output.report(&Values(one, true))?;
                 Ok(Exit::Done)
             }
-            Verb::List(Below { key, host }) => {
-                let values = host.config(key.as_deref().unwrap_or_default())?;
+            Verb::List(Below { key, read }) => {
+                let below = key.unwrap_or_default();
+                let values = read.ask(context, &GetConfig { below })?;
                 context.output.report(&Values(values, false))?;
                 Ok(Exit::Done)
             }

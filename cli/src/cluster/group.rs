@@ -183,6 +183,7 @@ impl Args {
             Verb::Create(args) => args.run(context),
             Verb::Define(args) => args.run(context),
             Verb::List(host) => {
+                host.warn_if_stale(context);
                 let groups = host.status()?.groups;
                 context.output.report(&status::Groups::new(groups))?;
                 Ok(Exit::Done)
@@ -287,6 +288,7 @@ fn forget_days(host: &Host, group: &str, settings: &mut Settings) -> Result<(), 
 }
 
 fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure> {
+    host.warn_if_stale(context);
     let mut groups = host.status()?.groups.into_iter();
     let group = groups.find(|group| group.name == name);
     let Some(group) = group else {

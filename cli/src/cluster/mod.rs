@@ -66,6 +66,7 @@ mod place;
 pub(crate) mod plan;
 mod printed;
 mod quorum_advice;
+mod reads;
 mod recover;
 mod remote;
 mod report;

@@ -82,6 +82,7 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
+                host.warn_if_stale(context);
                 let list = Networks {
                     all: networks(&host)?,
                     in_full: false,
@@ -90,6 +91,7 @@ impl Args {
                 Ok(Exit::Done)
             }
             Verb::Show(One { network, host }) => {
+                host.warn_if_stale(context);
                 let found = networks(&host)?.into_iter().find(|one| one.name == network);
                 let Some(found) = found else {
                     let message = format!("there is no network {network}");

@@ -122,6 +122,7 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
+                host.warn_if_stale(context);
                 let nodes = host.status()?.nodes;
                 context
                     .output
@@ -129,6 +130,7 @@ impl Args {
                 Ok(Exit::Done)
             }
             Verb::Show(One { node, host }) => {
+                host.warn_if_stale(context);
                 let mut nodes = host.status()?.nodes.into_iter();
                 let found = nodes.find(|one| one.name == node);
                 let Some(found) = found else {

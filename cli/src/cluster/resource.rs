@@ -134,6 +134,7 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
+                host.warn_if_stale(context);
                 let list = Resources {
                     all: resources(&host)?,
                     in_full: false,
@@ -142,6 +143,7 @@ impl Args {
                 Ok(Exit::Done)
             }
             Verb::Show(One { resource, host }) => {
+                host.warn_if_stale(context);
                 let one = find(&host, &resource)?;
                 let shown = Resources {
                     all: vec![one],

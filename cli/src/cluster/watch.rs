@@ -36,6 +36,7 @@ impl Args {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut after = self.after.clone();
         let mut has_begun = false;
+        self.host.warn_if_stale(context);
         while !context.output.is_closed() {
             let ended = self.follow(context, &mut after, &mut has_begun)?;
             match ended {

@@ -1,7 +1,7 @@
 //! The interface below `/v1`, held to its own description.
 
 use crate::curl::{Answered, local, send};
-use crate::world::World;
+use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
@@ -226,4 +226,54 @@ fn the_service_refuses_invalid_resources_and_the_group_keeps_running() {
         }
     }
     assert_eq!(world.runs_on("web"), before);
+}
+
+#[test]
+fn a_cut_off_node_marks_its_reads_and_refuses_the_latest() {
+    let mut world = World::cluster(&["a", "b"]);
+    let read = |world: &World, query: &str| {
+        let mut request = local(world, "b", &format!("/v1/config?below=apps{query}"));
+        send(request.args(["--include", "--header", "qctl-within-ms: 3000"]))
+    };
+    world.typed("a", "config set apps/n=1").done();
+    let fresh = until("b to hold a lease", || {
+        Some(read(&world, "")).filter(|fresh| !fresh.text.contains("qctl-stale"))
+    });
+    assert!(fresh.text.contains("qctl-position: "), "{fresh:?}");
+    assert_eq!(read(&world, "&latest=perhaps").status, 400);
+
+    // b misses a change, and then every source from which it could learn of it.
+    world.kill_host("b");
+    world.typed("a", "config set apps/n=2").done();
+    world.kill_host("a");
+    let address = world.silence_disk();
+    let _service = world.serve("b");
+    until("b to answer", || world.service("b"));
+    let stale = read(&world, "");
+    assert_eq!(stale.status, 200);
+    assert!(stale.text.contains("qctl-stale: true"), "{stale:?}");
+    let listed = world.for_people("b", "config list apps").output().unwrap();
+    assert!(listed.status.success());
+    assert!(!String::from_utf8_lossy(&listed.stdout).contains("apps/n=2"));
+    assert!(String::from_utf8_lossy(&listed.stderr).contains("may be out of date"));
+    let refused = read(&world, "&latest=true");
+    assert_eq!(refused.status, 503, "{refused:?}");
+
+    world.bring_disk_back(&address);
+    let latest = until("b to take over", || {
+        let latest = world.typed("b", "config get apps/n --latest");
+        (latest.code != 2).then(|| latest.done())
+    });
+    assert_eq!(latest["values"]["apps/n"], "2");
+}
+
+#[test]
+fn the_latest_read_on_a_member_has_a_change_that_nobody_waited_for() {
+    let world = World::cluster(&["a", "b"]);
+    for number in 0..10 {
+        let set = format!("config set apps/n={number} --wait 0");
+        world.typed("a", &set).done();
+        let latest = world.typed("b", "config get apps/n --latest").done();
+        assert_eq!(latest["values"]["apps/n"], number.to_string());
+    }
 }

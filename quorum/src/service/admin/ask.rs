@@ -139,6 +139,16 @@ impl Ask {
         serde_json::from_value(Value::Object(fields)).map_err(|why| not_understood(&why))
     }
 
+    /// Removes the parameter `latest` from the query, and returns its value.
+    pub(in crate::service) fn take_latest(&mut self) -> Result<bool, Problem> {
+        let Some(text) = self.query.remove(super::LATEST) else {
+            return Ok(false);
+        };
+        let (text, is_strict) = (text.as_str(), true);
+        serde::Deserialize::deserialize(Text { text, is_strict })
+            .map_err(|why| not_understood(&why))
+    }
+
     /// Has this done with what is asked for, or answers why it is not understood.
     pub(in crate::service) fn with<R: Request>(self, take: impl FnOnce(Self, R)) {
         match self.read() {

@@ -2,13 +2,17 @@
 
 use super::address::uri;
 use super::typed::Parts;
-use super::{ANSWER_BYTES_MAX, Failed, Problem, WITHIN_HEADER};
+use super::{
+    ANSWER_BYTES_MAX, Failed, LATEST, POSITION_HEADER, Problem, STALE_HEADER, WITHIN_HEADER,
+};
 use crate::service::documents::Changed;
 use crate::service::requests::{self, Method, Terms};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use quorum_core::change::code;
+use quorum_core::ids::Position;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
@@ -24,6 +28,18 @@ const GRACE: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub struct AdminClient {
     socket: PathBuf,
+}
+
+/// The answer to a read, and how current it is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Reading<T> {
+    /// The answer.
+    pub value: T,
+    /// The position of the node's replica, or `None` from a service before version 0.1.3.
+    pub position: Option<Position>,
+    /// Whether the node had no current lease, so that the cluster may have a newer state.
+    pub is_stale: bool,
 }
 
 /// Why there is no answer.
@@ -82,6 +98,57 @@ impl AdminClient {
         }
     }
 
+    /// Reads from this node's replica, and reports how current that is.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    pub fn read<R: requests::Request>(
+        &self,
+        request: &R,
+        within: Duration,
+    ) -> Result<Reading<R::Answer>, AdminError> {
+        self.read_with(request, None, within)
+    }
+
+    /// Reads a state that has every change which was acknowledged before this call, on any node.
+    ///
+    /// # Errors
+    /// [`AdminError`], also if no owner of the quorum disk confirms the state in time.
+    pub fn read_latest<R: requests::Request>(
+        &self,
+        request: &R,
+        within: Duration,
+    ) -> Result<Reading<R::Answer>, AdminError> {
+        let reading = self.read_with(request, Some((LATEST, "true")), within)?;
+        // An older service ignores the parameter, and sends no position either.
+        if reading.position.is_none() {
+            let message = "the running service is too old to confirm that a read is the latest";
+            let next = "restart it from the new program: systemctl restart qctl";
+            return Err(AdminError::Problem(Problem::new(
+                code::REFUSED,
+                message,
+                next,
+            )));
+        }
+        Ok(reading)
+    }
+
+    fn read_with<R: requests::Request>(
+        &self,
+        what: &R,
+        more: Option<(&str, &str)>,
+        within: Duration,
+    ) -> Result<Reading<R::Answer>, AdminError> {
+        const {
+            assert!(matches!(R::METHOD, Method::Get), "only a GET is a read");
+        }
+        let parts = Parts::of(what)?;
+        let query = parts.query();
+        let query = query.iter().map(|(name, text)| (*name, text.as_str()));
+        let uri = uri(&parts.path, &query.chain(more).collect::<Vec<_>>());
+        self.exchange(request("GET", &uri, within, Vec::new())?, within)
+    }
+
     /// Asks for a change of the cluster, on these terms.
     ///
     /// # Errors
@@ -131,7 +198,7 @@ impl AdminClient {
         within: Duration,
     ) -> Result<T, AdminError> {
         let request = request("GET", &uri(path, query), within, Vec::new())?;
-        self.exchange(request, within)
+        Ok(self.exchange(request, within)?.value)
     }
 
     /// Changes something.
@@ -146,7 +213,7 @@ impl AdminClient {
     ) -> Result<T, AdminError> {
         let body = serde_json::to_vec(body).map_err(|error| AdminError::Host(error.into()))?;
         let request = request("POST", &uri(path, &[]), within, body)?;
-        self.exchange(request, within)
+        Ok(self.exchange(request, within)?.value)
     }
 
     /// Reads a stream of documents, for as long as it goes on. Whoever wants to go on after its end asks for what comes
@@ -178,18 +245,24 @@ impl AdminClient {
         &self,
         request: Request<Full<Bytes>>,
         within: Duration,
-    ) -> Result<T, AdminError> {
+    ) -> Result<Reading<T>, AdminError> {
         runtime()?.block_on(async {
             let answered = tokio::time::timeout(within.saturating_add(GRACE), async {
                 let response = self.send(request).await?;
-                let status = response.status();
-                Ok((status, whole(response).await?))
+                let (status, headers) = (response.status(), response.headers().clone());
+                Ok((status, headers, whole(response).await?))
             });
-            let (status, bytes) = answered.await.map_err(|_elapsed| late())??;
+            let (status, headers, bytes) = answered.await.map_err(|_elapsed| late())??;
             if status != StatusCode::OK {
                 return Err(problem(&bytes));
             }
-            serde_json::from_slice(&bytes).map_err(|error| AdminError::Broken(error.to_string()))
+            let value = serde_json::from_slice(&bytes);
+            let header = |name: &str| headers.get(name)?.to_str().ok();
+            Ok(Reading {
+                value: value.map_err(|error| AdminError::Broken(error.to_string()))?,
+                position: header(POSITION_HEADER).and_then(|text| text.parse().ok()),
+                is_stale: header(STALE_HEADER) == Some("true"),
+            })
         })
     }
 

@@ -2,7 +2,7 @@
 
 use super::ask::{Ask, Verb, Way, Who};
 use super::reply::{Answer, Answered, LINES_MAX, LineWriter, Make, Reply};
-use super::response::{JSON, LINES, Refusal, Sent, response};
+use super::response::{JSON, LINES, Refusal, Sent, response, with_freshness};
 use super::{Outcome, Problem, WITHIN, WITHIN_HEADER, WITHIN_MAX, address};
 use crate::host::now;
 use crate::service::requests::{self, GetDescription, ROUTES, Request, Route, names, openapi};
@@ -213,6 +213,7 @@ impl Intake {
             return Ok(finish(self, turns, Answer::Look(describe)).await?);
         }
         let (reply, answer) = oneshot::channel();
+        let freshness = Arc::default();
         let ask = Ask {
             who,
             verb: target.verb,
@@ -222,6 +223,7 @@ impl Intake {
             reply: Reply {
                 whom: reply,
                 post: self.answers.clone(),
+                freshness: Arc::clone(&freshness),
             },
             body,
             way,
@@ -237,6 +239,7 @@ impl Intake {
             Some(Err(_dropped)) => Err(unknown(112, "the service ended before it answered")),
             None => Err(unknown(33, "no answer came in time")),
         };
+        let answered = answered.map(|response| with_freshness(response, freshness.get()));
         answered.map_err(|problem| {
             let is_forbidden = lacks_rights && problem.code == code::REFUSED;
             Refusal::from(problem)

@@ -31,7 +31,7 @@ mod typed;
 
 #[cfg(feature = "cluster")]
 pub use ask::{Ask, Verb, Who};
-pub use client::{AdminClient, AdminError, Lines};
+pub use client::{AdminClient, AdminError, Lines, Reading};
 #[cfg(feature = "cluster")]
 pub(super) use https::{HttpsServer, Listen, Policy, Token};
 #[cfg(feature = "cluster")]
@@ -65,6 +65,15 @@ const WITHIN_MAX: Duration = Duration::from_secs(3600);
 
 /// The header in which the client names its time, in milliseconds.
 pub(super) const WITHIN_HEADER: &str = "qctl-within-ms";
+
+/// The header of an answer to a read that has the position of the node's replica.
+pub(super) const POSITION_HEADER: &str = "qctl-position";
+
+/// The header that is `true` if that replica may be out of date, and absent otherwise.
+pub(super) const STALE_HEADER: &str = "qctl-stale";
+
+/// The query parameter that makes a read linearizable.
+pub(super) const LATEST: &str = "latest";
 
 /// Why something was not done, as `qctl` prints it and ends.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

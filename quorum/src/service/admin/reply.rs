@@ -2,8 +2,10 @@
 
 use super::Problem;
 use hyper::body::Bytes;
+use quorum_core::ids::Position;
 use serde::Serialize;
 use std::fmt;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
 /// Lines that wait for a slow reader.
@@ -32,6 +34,15 @@ pub struct Reply {
     pub(super) whom: oneshot::Sender<Answer>,
     /// One queue for all answers: those that go together wake the thread of administration once.
     pub(super) post: mpsc::UnboundedSender<Answered>,
+    /// Shared with the task that writes the headers of the response.
+    pub(super) freshness: Arc<OnceLock<Freshness>>,
+}
+
+/// How current the state is from which a read is answered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Freshness {
+    pub(super) position: Position,
+    pub(super) is_stale: bool,
 }
 
 impl fmt::Debug for Reply {
@@ -41,6 +52,12 @@ impl fmt::Debug for Reply {
 }
 
 impl Reply {
+    /// Records the state that a read is answered from. The first call counts.
+    pub(in crate::service) fn mark(&self, position: Position, is_stale: bool) {
+        self.freshness
+            .get_or_init(|| Freshness { position, is_stale });
+    }
+
     /// Answers with one document. It is written on another thread than this one.
     pub fn answer(self, document: impl Serialize + Send + 'static) {
         self.send(document_of(document));

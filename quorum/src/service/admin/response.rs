@@ -1,6 +1,7 @@
 //! What goes back over HTTP: a document, a stream of lines, or a refusal with its status.
 
-use super::{Failed, Problem};
+use super::reply::Freshness;
+use super::{Failed, POSITION_HEADER, Problem, STALE_HEADER};
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
@@ -68,6 +69,25 @@ pub(super) fn response(status: StatusCode, kind: &'static str, body: Sent) -> Re
     *response.status_mut() = status;
     let kind = HeaderValue::from_static(kind);
     response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}
+
+/// Adds the headers that say how current the answer to a read is.
+pub(super) fn with_freshness(
+    mut response: Response<Sent>,
+    freshness: Option<&Freshness>,
+) -> Response<Sent> {
+    let Some(freshness) = freshness else {
+        return response;
+    };
+    let headers = response.headers_mut();
+    // Cannot fail: a position has only digits and a dot.
+    if let Ok(position) = HeaderValue::try_from(freshness.position.to_string()) {
+        headers.insert(POSITION_HEADER, position);
+    }
+    if freshness.is_stale {
+        headers.insert(STALE_HEADER, HeaderValue::from_static("true"));
+    }
     response
 }
 

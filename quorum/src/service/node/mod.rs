@@ -48,6 +48,7 @@ mod parts;
 mod people;
 mod prospects;
 mod pulse;
+mod reads;
 mod refusals;
 mod repeated;
 mod report;
@@ -261,6 +262,7 @@ impl Service {
             self.carry_out();
             self.mind_copies();
             self.answer_people();
+            self.finish_reads();
             self.finish_surveys();
             self.finish_canvass();
             self.finish_sights();

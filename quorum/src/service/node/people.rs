@@ -5,6 +5,7 @@ mod goals;
 use super::changes::{Goal, change};
 use super::documents::Changed;
 use super::joining::Early;
+use super::reads::Barriers;
 use super::{Service, access, dry_run, late};
 use crate::host::now;
 use crate::service::admin::{Ask, Envelope, Outcome, Problem, Reply, Verb as Method};
@@ -97,6 +98,8 @@ pub(super) struct People {
     waiting: BTreeMap<u64, Box<Waiting>>,
     /// What has been asked for since the node was last told: it judges all of it at once.
     pub(super) asked: Vec<(u64, Request)>,
+    /// Reads that wait until the replica is known to be the latest.
+    pub(super) barriers: Barriers,
     /// New nodes that have come too early.
     pub(super) early: Vec<Early>,
     /// All are looked at then: who has gone, and whose time is over.
@@ -116,13 +119,21 @@ impl People {
     }
 
     pub(super) fn take(&mut self, waiting: Waiting) -> u64 {
+        let ticket = self.ticket();
+        self.waiting.insert(ticket, Box::new(waiting));
+        ticket
+    }
+
+    /// A new number for a request to the owner.
+    pub(super) const fn ticket(&mut self) -> u64 {
         self.next += 1;
-        self.waiting.insert(self.next, Box::new(waiting));
         self.next
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.len() == self.late().count() && self.early.is_empty()
+        self.waiting.len() == self.late().count()
+            && self.early.is_empty()
+            && self.barriers.is_empty()
     }
 
     /// What has been asked for by somebody who has gone without an answer.
@@ -151,6 +162,8 @@ impl People {
             let is_half = waiting.patient && matches!(answer, Answer::Done { .. });
             waiting.has_news |= !is_half || waiting.everywhere;
             waiting.answer = Some(answer);
+        } else if let Some(of_barrier) = self.barriers.answer_of(ticket) {
+            *of_barrier = Some(answer);
         }
     }
 
@@ -168,8 +181,8 @@ impl Service {
             return ask.reply.fail(problem);
         }
         match ask.verb {
-            Method::Get | Method::Post if super::canvass::is_for_canvass(&ask) => self.canvass(ask),
-            Method::Get => self.look(ask),
+            Method::Get => self.read(ask),
+            Method::Post if super::canvass::is_for_canvass(&ask) => self.canvass(ask),
             Method::Post if !ask.may_change() => ask.reply.fail(only_root()),
             Method::Post if dry_run::is_asked(&ask) => self.change(dry_run::unwrapped(ask)),
             Method::Post if ask.is::<PlanConfig>() => self.plan_config(ask),

@@ -1,7 +1,7 @@
 //! The OpenAPI description of the interface, generated from the types of the requests and their answers.
 
-use super::{LogIn, Method, Need, ROUTES, Request, Route, Terms, field};
-use crate::service::admin::{Failed, WITHIN_HEADER};
+use super::{GetDescription, LogIn, Method, Need, ROUTES, Request, Route, Terms, WhoAmI, field};
+use crate::service::admin::{Failed, LATEST, POSITION_HEADER, STALE_HEADER, WITHIN_HEADER};
 use crate::service::documents::Changed;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -135,7 +135,34 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
         operation["responses"][status] =
             json!({ "$ref": format!("#/components/responses/{name}") });
     }
+    // The node does not see the two requests that the HTTP server answers itself.
+    if route.method != Method::Post && ![GetDescription::PATH, WhoAmI::PATH].contains(&route.path) {
+        describe_freshness(&mut operation);
+    }
     operation
+}
+
+/// Adds the parameter and the headers that every read has.
+fn describe_freshness(operation: &mut Value) {
+    if let Some(parameters) = operation["parameters"].as_array_mut() {
+        parameters.push(json!({
+            "name": LATEST,
+            "in": "query",
+            "required": false,
+            "description": "Include every change that was acknowledged before, or fail with 503.",
+            "schema": { "type": "boolean" },
+        }));
+    }
+    operation["responses"]["200"]["headers"] = json!({
+        POSITION_HEADER: {
+            "description": "The position of the node's database when it took up the request.",
+            "schema": { "type": "string" },
+        },
+        STALE_HEADER: {
+            "description": "Present if the node has no lease, so the answer may be out of date.",
+            "schema": { "const": "true" },
+        },
+    });
 }
 
 const fn rights(need: Need) -> &'static str {

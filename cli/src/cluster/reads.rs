@@ -1,0 +1,55 @@
+//! Reads that are shown to the user: a warning if they may be stale, and `--latest`.
+
+use super::host::{Host, LOOK_MAX};
+use crate::Context;
+use crate::exit::Failure;
+use quorum::service::admin::Reading;
+use quorum::service::requests::{GetWaiting, Request};
+
+/// The options of a command that reads the database.
+#[derive(clap::Args, Debug)]
+pub(super) struct Read {
+    /// Include every change that was acknowledged before, or fail
+    #[arg(long)]
+    latest: bool,
+    #[command(flatten)]
+    host: Host,
+}
+
+impl Read {
+    /// Sends the request, and warns if its answer may be stale.
+    pub(super) fn ask<R: Request>(
+        &self,
+        context: &mut Context,
+        request: &R,
+    ) -> Result<R::Answer, Failure> {
+        let client = self.host.client();
+        let reading = if self.latest {
+            client.read_latest(request, LOOK_MAX)
+        } else {
+            client.read(request, LOOK_MAX)
+        };
+        let reading = reading.map_err(|why| self.host.failure(why))?;
+        warn(context, &reading);
+        Ok(reading.value)
+    }
+}
+
+impl Host {
+    /// Warns if the reads that follow may be stale. Those reads report any failure themselves.
+    pub(super) fn warn_if_stale(&self, context: &mut Context) {
+        // Every read has the mark, and this one costs the service least.
+        if let Ok(reading) = self.client().read(&GetWaiting::default(), LOOK_MAX) {
+            warn(context, &reading);
+        }
+    }
+}
+
+fn warn<T>(context: &mut Context, reading: &Reading<T>) {
+    if let Some(position) = reading.position.filter(|_| reading.is_stale) {
+        context.output.message(&format!(
+            "this may be out of date: the node has no lease from the owner of the quorum disk, \
+             and answers from position {position}. To see why: qctl status"
+        ));
+    }
+}

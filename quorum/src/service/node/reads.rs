@@ -1,0 +1,101 @@
+//! How current the answer to a read is.
+//!
+//! A read is answered from this node's replica, and marked as stale unless the node holds a lease
+//! that lets it act. A change counts as applied everywhere only when every such node has it.
+//!
+//! A read with `latest` first sends an empty change to the owner, as a barrier. The log orders it
+//! after every change that was acknowledged before, so the read is linearizable once the replica has
+//! the barrier. Owners of all versions accept an empty change.
+
+use super::{Service, canvass};
+use crate::host::now;
+use crate::service::admin::{Ask, Problem};
+use quorum_core::change::Verb;
+use quorum_core::node::Answer;
+use quorum_core::update::Reached;
+use std::collections::BTreeMap;
+
+/// The exit code for a temporary failure.
+const NOT_READY: u8 = 2;
+
+/// The reads that wait for their barriers, by ticket, each with the owner's answer once it is there.
+#[derive(Debug, Default)]
+pub(super) struct Barriers(BTreeMap<u64, (Ask, Option<Answer>)>);
+
+impl Barriers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Where the answer with this ticket belongs, if it is that of a barrier.
+    pub(super) fn answer_of(&mut self, ticket: u64) -> Option<&mut Option<Answer>> {
+        self.0.get_mut(&ticket).map(|(_, answer)| answer)
+    }
+}
+
+impl Service {
+    /// Handles a `GET` request.
+    pub(super) fn read(&mut self, mut ask: Ask) {
+        match ask.take_latest() {
+            Ok(false) => {
+                let is_stale = !self.node.lease().acts(now());
+                self.serve_read(ask, is_stale);
+            }
+            Ok(true) if self.node.has_left() => ask.reply.fail(self.left()),
+            Ok(true) => {
+                let verb = Verb::SetConfig {
+                    entries: Vec::new(),
+                };
+                let reason = "a read of the latest state".to_owned();
+                let request = self.request(verb, ask.who.name.clone(), reason, false, None);
+                let ticket = self.people.ticket();
+                self.people.barriers.0.insert(ticket, (ask, None));
+                self.people.asked.push((ticket, request));
+            }
+            Err(problem) => ask.reply.fail(problem),
+        }
+    }
+
+    fn serve_read(&mut self, ask: Ask, is_stale: bool) {
+        ask.reply.mark(self.node.copy().position(), is_stale);
+        if canvass::is_for_canvass(&ask) {
+            self.canvass(ask);
+        } else {
+            self.look(ask);
+        }
+    }
+
+    /// Serves the reads whose barriers have arrived, and fails those that can wait no longer.
+    pub(super) fn finish_reads(&mut self) {
+        for (ticket, (ask, answer)) in std::mem::take(&mut self.people.barriers.0) {
+            let reached = match &answer {
+                None => Reached::NotYet,
+                Some(Answer::Done { position, .. }) => self.node.copy().reached(*position),
+                Some(Answer::Refused { .. } | Answer::TooOld | Answer::Unknown { .. }) => {
+                    Reached::Never
+                }
+            };
+            if reached == Reached::NotYet && now() < ask.until && ask.reply.is_wanted() {
+                self.people.barriers.0.insert(ticket, (ask, answer));
+                continue;
+            }
+            self.node.forget(ticket);
+            if reached == Reached::Yes {
+                self.serve_read(ask, false);
+            } else {
+                ask.reply.fail(unconfirmed(answer));
+            }
+        }
+    }
+}
+
+fn unconfirmed(answer: Option<Answer>) -> Problem {
+    let why = match answer {
+        None => "no owner of the quorum disk answered in time".to_owned(),
+        Some(Answer::Done { .. } | Answer::TooOld) => "this node has not caught up".to_owned(),
+        Some(Answer::Refused { refusal }) => refusal.text,
+        Some(Answer::Unknown { why }) => why,
+    };
+    let message = format!("cannot read the latest state: {why}");
+    Problem::new(NOT_READY, message, "qctl status; or ask another node")
+}
