@@ -48,10 +48,20 @@ impl Shared {
 impl Interrupts {
     /// Takes SIGINT and SIGTERM from now on. Comes before any other thread of the program.
     pub(crate) fn catch(json: bool) -> Self {
+        Self::of(SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]), json)
+    }
+
+    /// Like [`Self::catch`], and takes SIGHUP too, unless it is ignored, as under `nohup`.
+    pub(crate) fn catch_with_hangup(json: bool) -> Self {
+        let mut signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
+        if is_ignored(Signal::SIGHUP) == Some(false) {
+            signals.add(Signal::SIGHUP);
+        }
+        Self::of(signals, json)
+    }
+
+    fn of(signals: SigSet, json: bool) -> Self {
         let shared = Arc::new(Shared::default());
-        let mut signals = SigSet::empty();
-        signals.add(Signal::SIGINT);
-        signals.add(Signal::SIGTERM);
         if signals.thread_block().is_ok() {
             let seen = Arc::clone(&shared);
             std::thread::spawn(move || take(&signals, &seen, json));
@@ -133,6 +143,16 @@ impl Undoing {
     }
 }
 
+/// Whether this process ignores the signal. Once it is blocked, it is delivered even then.
+fn is_ignored(signal: Signal) -> Option<bool> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigIgn:"))?;
+    let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
+    Some(mask & (1 << (signal as u8 - 1)) != 0)
+}
+
 fn take(signals: &SigSet, shared: &Shared, json: bool) {
     loop {
         let Ok(signal) = signals.wait() else { return };
@@ -143,6 +163,8 @@ fn take(signals: &SigSet, shared: &Shared, json: bool) {
                 *state = State::Noted;
                 shared.noted.notify_all();
             }
+            // A terminal that closes may send it twice: through the shell and through the kernel.
+            State::Noted if signal == Signal::SIGHUP => {}
             State::Noted => {
                 let failure = Failure::new(
                     Exit::Unknown,

@@ -75,9 +75,34 @@ fn same_port(ours: &TransportId, theirs: &TransportId) -> bool {
                 name: theirs,
                 isid: their_isid,
             },
-        ) => ours == theirs && (isid == their_isid || isid.is_none() || their_isid.is_none()),
+        ) => {
+            let isids = known_isid(*isid).zip(known_isid(*their_isid));
+            ours == theirs && isids.is_none_or(|(isid, their_isid)| isid == their_isid)
+        }
         _ => ours == theirs,
     }
+}
+
+/// A target that keeps one registration for all sessions of an initiator reports an ISID of zero.
+fn known_isid(isid: Option<[u8; 6]>) -> Option<[u8; 6]> {
+    isid.filter(|isid| *isid != [0; 6])
+}
+
+/// Whether the registration serves several paths, and the path with this nexus is one of them.
+/// ALL_TG_PT spans the target ports, but only for the initiator port that sent it.
+pub(crate) fn is_shared_with(entry: &Registration, ours: &NexusId) -> bool {
+    let spans_sessions = matches!(
+        entry.nexus,
+        Some(NexusId::Scsi {
+            initiator: TransportId::Iscsi {
+                isid: Some([0, 0, 0, 0, 0, 0]),
+                ..
+            },
+            ..
+        })
+    );
+    (entry.all_target_ports || spans_sessions)
+        && (entry.nexus.as_ref()).is_some_and(|theirs| same_nexus(ours, theirs))
 }
 
 /// Whether the registration may be of an earlier session of this path. The kernel does not show the
@@ -98,7 +123,7 @@ pub(crate) fn iscsi_port(nexus: Option<&NexusId>) -> Option<(&str, Option<[u8; 6
         Some(NexusId::Scsi {
             initiator: TransportId::Iscsi { name, isid },
             ..
-        }) => Some((name, *isid)),
+        }) => Some((name, known_isid(*isid))),
         _ => None,
     }
 }

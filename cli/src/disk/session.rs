@@ -12,7 +12,8 @@ use crate::exit::Failure;
 use crate::{Context, Global, output, words};
 use scsi::disk::{Disk, Identity, Options, Purpose, Way};
 use scsi::reservation::{
-    Answer, Attention, Capabilities, Exchange, PersistentState, Refusal, Registration, Reply, Verb,
+    Answer, Attention, Capabilities, Exchange, NexusId, PersistentState, Refusal, Registration,
+    Reply, Verb,
 };
 use std::time::Duration;
 
@@ -97,6 +98,8 @@ pub(crate) struct Reading {
     pub(crate) own: Vec<Own>,
     /// The names of this host's paths, for [`Own::Path`].
     pub(crate) paths: Vec<String>,
+    /// The nexus of each of those paths, if it is known.
+    nexuses: Vec<Option<NexusId>>,
     /// Attentions that were drained on the way.
     pub(crate) met: Vec<Met>,
 }
@@ -108,6 +111,15 @@ impl Reading {
             .registrations
             .iter()
             .zip(self.own.iter().copied())
+    }
+
+    /// The registrations that count for this path: its own, and those it shares with other paths.
+    pub(crate) fn covering(&self, path: usize) -> impl Iterator<Item = &Registration> {
+        let nexus = self.nexuses[path].as_ref();
+        let covering = self.entries().filter(move |(entry, own)| {
+            *own == Own::Path(path) || nexus.is_some_and(|ours| own::is_shared_with(entry, ours))
+        });
+        covering.map(|(entry, _)| entry)
     }
 }
 
@@ -258,6 +270,14 @@ impl Session {
         self.working < self.disk.paths.len() || self.disk.remarks.iter().any(is_left_out)
     }
 
+    /// Whether this path may be unregistered although a registration matches it, because that one
+    /// may belong to its session from before a reboot.
+    pub(crate) fn may_be_unregistered(&self, reading: &Reading, path: usize) -> bool {
+        let mut entries = reading.covering(path).peekable();
+        entries.peek().is_some()
+            && entries.all(|entry| own::may_be_earlier_session(&self.disk.paths[path], entry))
+    }
+
     /// Adds attentions that an earlier session of this command drained. The next read reports them.
     pub(super) fn carry_over(&mut self, met: Vec<Met>) {
         self.earlier.splice(0..0, met);
@@ -327,10 +347,12 @@ impl Session {
                     .iter()
                     .map(|path| path.name.clone())
                     .collect();
+                let nexuses = self.disk.paths.iter().map(|path| path.nexus.clone());
                 Ok(Reading {
                     state,
                     own,
                     paths,
+                    nexuses: nexuses.collect(),
                     met,
                 })
             }

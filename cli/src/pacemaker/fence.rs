@@ -114,7 +114,7 @@ fn on(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failur
     let switches_on = aptpl && !kept.bit && kept.can.aptpl_capable == Support::Yes;
     for path in session.working() {
         let existing = note::key_on(&reading, path);
-        if existing != Some(key) || switches_on {
+        if existing != Some(key) || switches_on || session.may_be_unregistered(&reading, path) {
             register(&mut session, path, existing, key, aptpl || kept.bit)?;
         }
     }
@@ -156,7 +156,7 @@ fn register(
         options: options.clone(),
     };
     match send(session, path, &verb) {
-        // A registration that the disk does not show as this path's.
+        // The path has a key that the disk does not show, or `existing` is an earlier session's.
         Err(failure) if failure.exit == Exit::Conflict => send(
             session,
             path,

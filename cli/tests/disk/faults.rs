@@ -249,3 +249,29 @@ fn a_change_that_is_interrupted_twice_is_unknown() {
     }
     "#);
 }
+
+#[test]
+fn a_hangup_during_the_wait_of_a_clear_leaves_no_temporary_key() {
+    let world = registered();
+    world.does("reserve emu:q?nexus=a --type we");
+    let before = world.state("q");
+    // `env` undoes a `nohup` around the tests.
+    let mut child = std::process::Command::new("env")
+        .args(["--default-signal=HUP", env!("CARGO_BIN_EXE_qctl")])
+        .args("disk pr clear emu:q?nexus=new --unregistered --wait 10m --yes".split(' '))
+        .current_dir(world.directory())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    crate::running::until("the temporary key", || {
+        (world.state("q") != before).then_some(())
+    });
+    kill(
+        Pid::from_raw(child.id().try_into().unwrap()),
+        Signal::SIGHUP,
+    )
+    .unwrap();
+    assert_eq!(child.wait().unwrap().code(), Some(11));
+    assert_eq!(world.state("q"), before);
+}

@@ -89,20 +89,17 @@ fn a_failed_preempt_leaves_no_temporary_key() {
 }
 
 #[test]
-fn a_reservation_that_stays_with_another_nexus_ends_with_36() {
-    for behaviour in ["standard", "tgt"] {
-        let world = held_by_an_old_session(behaviour, "we-ro");
-        for verb in ["release", "unregister"] {
-            let (document, code) =
-                world.document(&format!("disk pr {verb} emu:q?nexus=a --key 0xa"));
-            assert_eq!(code, 36, "{behaviour}: {document:#}");
-            assert!(document["error"]["next"].to_string().contains("--own-key"));
-        }
-        world.does("register emu:q?nexus=a --key 0xa");
-        world.does("preempt emu:q?nexus=a --own-key --key 0xa --no-abort --yes");
-        world.does("unregister emu:q?nexus=a --key 0xa");
-        assert_eq!(world.code("disk pr holder emu:q?nexus=a"), 36);
+fn a_reservation_that_stays_with_an_unknown_nexus_ends_with_36() {
+    let world = held_by_an_old_session("tgt", "we-ro");
+    for verb in ["release", "unregister"] {
+        let (document, code) = world.document(&format!("disk pr {verb} emu:q?nexus=a --key 0xa"));
+        assert_eq!(code, 36, "{document:#}");
+        assert!(document["error"]["next"].to_string().contains("--own-key"));
     }
+    world.does("register emu:q?nexus=a --key 0xa");
+    world.does("preempt emu:q?nexus=a --own-key --key 0xa --no-abort --yes");
+    world.does("unregister emu:q?nexus=a --key 0xa");
+    assert_eq!(world.code("disk pr holder emu:q?nexus=a"), 36);
 }
 
 #[test]
@@ -145,4 +142,52 @@ fn the_old_key_is_named_where_the_disk_does_not_report_it() {
         world.does("keys emu:q?nexus=a")["keys"],
         serde_json::json!(["0xb"])
     );
+}
+
+#[test]
+fn another_initiator_that_holds_under_the_same_key_is_left_alone() {
+    let world = held_by_an_old_session("standard", "we-ro");
+    let (document, code) = world.document("disk pr release emu:q?nexus=a --key 0xa");
+    assert_eq!(code, 36, "{document:#}");
+    assert!(!document["error"]["next"].to_string().contains("preempt"));
+    let remarks = world.does("unregister emu:q?nexus=a --key 0xa")["remarks"].to_string();
+    assert!(remarks.contains("holds the reservation"), "{remarks}");
+    assert_eq!(world.state("q"), "we-ro: c=0xc old=0xa*");
+}
+
+#[test]
+fn a_nexus_that_is_not_registered_is_asked_to_register_first() {
+    let world = World::after(&["disk pr register emu:q?nexus=old --key 0xa"]);
+    for verb in ["repair", "preempt"] {
+        let line = format!("disk pr {verb} emu:q?nexus=a --own-key --key 0xa --yes");
+        let (document, code) = world.document(&line);
+        assert_eq!(code, 24, "{document:#}");
+        let next = document["error"]["next"].to_string();
+        assert!(
+            next.contains("pr register") && next.contains("--key 0xa"),
+            "{next}"
+        );
+    }
+}
+
+#[test]
+fn a_type_is_refused_without_a_reservation() {
+    let world = World::after(&["disk pr register emu:q?nexus=a --key 0xa"]);
+    let line = "disk pr preempt emu:q?nexus=a --own-key --type ea --yes";
+    assert_eq!(world.code(line), 1);
+    assert_eq!(world.state("q"), "none: a=0xa");
+}
+
+#[test]
+fn a_target_without_preempt_and_abort_gets_a_hint() {
+    let world = held_by_an_old_session("tgt", "we-ro");
+    let printed = world.run("disk pr preempt emu:q?nexus=a --own-key --key 0xa --yes");
+    assert!(printed.contains("add --no-abort"), "{printed}");
+}
+
+#[test]
+fn a_host_that_has_lost_its_old_key_cannot_replace_it() {
+    let world = World::after(&["disk pr register emu:q?nexus=c --key 0xc"]);
+    let line = "disk pr register emu:q?nexus=a --key 0xb --replace --old-key 0xa";
+    assert_eq!(world.code(line), 24);
 }

@@ -152,3 +152,11 @@ fn a_session_runs_verbs_until_one_fails() {
     );
     assert_eq!(world.state("q"), "we: a=0xa*", "arguments are parsed first");
 }
+
+#[test]
+fn a_scsi2_reservation_is_not_reported_as_cleared() {
+    let world = World::after(&["disk scsi2 reserve emu:q?nexus=old&behaviour=tgt"]);
+    let (document, code) = world.document("disk pr clear emu:q?nexus=a --unregistered --yes");
+    assert_eq!(code, 24, "{document:#}");
+    assert!(document["error"]["message"].to_string().contains("SCSI-2"));
+}

@@ -95,3 +95,14 @@ fn a_second_side_that_cannot_take_part_is_an_error_and_no_verdict() {
         assert_eq!(world.state("q"), "none:", "{reason}");
     }
 }
+
+#[test]
+fn an_interrupted_check_does_not_end_with_0() {
+    let world = World::new();
+    // The second request is sent during the trial. The shell's parent is the check.
+    let relay = r#"n=0; while read -r line; do n=$((n+1)); [ $n = 2 ] && kill -INT $PPID; printf "%s\n" "$line"; done"#;
+    let (document, code) =
+        world.check_with(&format!("{relay} | {AGENT}"), "--second emu:q?nexus=b");
+    assert_eq!(code, 11, "{document:#}");
+    assert_eq!(world.state("q"), "none:");
+}

@@ -9,6 +9,7 @@
 mod arbitration;
 mod checking;
 mod hostile;
+mod own_key;
 mod portals;
 mod quirks;
 mod recovery;

@@ -53,7 +53,7 @@ use trial::{Findings, Second, Trial};
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Ends with 0 when the disk is fit or nothing speaks against it, with 36 when it
-is unfit.
+is unfit. An interrupted --destructive check ends with 11.
 
 Examples:
   qctl disk check /dev/sdb
@@ -157,6 +157,9 @@ impl Args {
         context.output.report(&check)?;
         Ok(match verdict {
             Verdict::Unfit => Exit::No,
+            Verdict::Fit | Verdict::NotProven if self.destructive && interrupts.came() => {
+                Exit::Aborted
+            }
             Verdict::Fit | Verdict::NotProven => Exit::Done,
         })
     }

@@ -153,6 +153,12 @@ impl Runner<'_> {
                 if may_forget && failure.exit == Exit::Conflict {
                     failure.next += &format!("\n{}", login_warning(session));
                 }
+                let aborts = |step: &Step| matches!(step.verb, Verb::Preempt { abort: true, .. });
+                if matches!(failure.exit, Exit::Unsupported | Exit::IllegalRequest)
+                    && prepared.change.steps.iter().any(aborts)
+                {
+                    failure.next += "\nif the target has no PREEMPT AND ABORT, add --no-abort";
+                }
                 Err(failure)
             }
         }

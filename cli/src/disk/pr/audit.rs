@@ -92,9 +92,6 @@ pub(super) fn findings(session: &Session, reading: &Reading) -> Vec<Finding> {
         return Vec::new();
     };
     let mut findings = Vec::new();
-    let everywhere = reading
-        .entries()
-        .any(|(entry, own)| entry.all_target_ports && matches!(own, Own::Path(_)));
     for path in session.working() {
         let has = reading
             .entries()
@@ -106,7 +103,9 @@ pub(super) fn findings(session: &Session, reading: &Reading) -> Vec<Finding> {
                 has,
                 wanted: key,
             }),
-            None if !everywhere => findings.push(Finding::PathUnregistered { path }),
+            None if reading.covering(path).next().is_none() => {
+                findings.push(Finding::PathUnregistered { path })
+            }
             Some(_) | None => {}
         }
     }

@@ -9,7 +9,7 @@ use crate::args::KeyArg;
 use crate::clock;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Sender, Step};
-use crate::disk::condition::Condition;
+use crate::disk::condition::{self, Admission, Condition};
 use crate::disk::own::Own;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
@@ -95,13 +95,12 @@ impl Operation for Args {
             unreachable!("the last step is CLEAR")
         };
         let before = sender.read()?.state;
-        if let Some(step) = register.first() {
-            sender.send(step).map_err(|mut failure| {
-                if failure.exit == Exit::Conflict {
-                    failure.next = "if this host is registered, use --key instead".to_owned();
-                }
-                failure
-            })?;
+        if let Some(step) = register.first()
+            && let Err(failure) = sender.send(step)
+        {
+            let actor = registered_actor(sender, failure)?;
+            self.await_defence(sender, actor.key, &before)?;
+            return sender.send(&clear(actor));
         }
         let cleared = self.await_defence(sender, key, &before);
         let cleared = cleared.and_then(|()| sender.send(last));
@@ -127,11 +126,14 @@ impl Args {
     ) -> Result<(), Failure> {
         let (state, change) = (&reading.state, &mut prepared.change);
         if state.registrations.is_empty() {
+            refuse_scsi2_reservation(session)?;
             let remark = "the disk has no reservation and no registration: nothing to send";
             change.remarks.push(remark.to_owned());
             return Ok(());
         }
-        if let Ok(actor) = actor::find(session, reading, None) {
+        let found = actor::find(session, reading, None).ok();
+        if let Some(actor) = found.filter(|actor| !session.may_be_unregistered(reading, actor.path))
+        {
             // An arbiter on this very nexus would not remove the key, because it is its own.
             let holds = state.reservation.and_then(|held| held.key) == Some(actor.key);
             if holds && prepared.refusals.is_empty() {
@@ -143,7 +145,9 @@ impl Args {
         } else {
             let key = temporary_key::fresh(state);
             let verb = temporary_key::register(None, Some(key), Aptpl::keep(session)?.bit);
-            change.steps = vec![Step { path: 0, verb }, clear(Actor { path: 0, key })];
+            // REGISTER on the path in doubt conflicts if its present session is registered.
+            let path = found.map_or(0, |actor| actor.path);
+            change.steps = vec![Step { path, verb }, clear(Actor { path, key })];
         }
         if state.reservation.is_some() {
             change.remarks.push(format!(
@@ -195,6 +199,46 @@ impl Args {
                 format!("qctl disk show {disk}   (who holds it)"),
             ));
         }
+    }
+}
+
+/// Some targets report an empty state under a SCSI-2 reservation, which CLEAR cannot remove.
+fn refuse_scsi2_reservation(session: &mut Session) -> Result<(), Failure> {
+    let (admission, met) = condition::admission(session, 0);
+    session.carry_over(met);
+    if admission != Admission::ShutOut {
+        return Ok(());
+    }
+    let disk = session.name();
+    Err(Failure::new(
+        Exit::Conflict,
+        format!("another nexus has a SCSI-2 reservation on {disk}, which CLEAR does not remove"),
+        "release it on its holder; if that host is down, `qctl disk reset` ends it",
+    ))
+}
+
+/// The key to clear with after the temporary key was refused. A conflict shows that the path's
+/// present session is registered after all.
+fn registered_actor(sender: &mut Sender<'_>, mut failure: Failure) -> Result<Actor, Failure> {
+    if failure.exit != Exit::Conflict {
+        return Err(failure);
+    }
+    failure.next = "if this host is registered, use --key instead".to_owned();
+    let Ok(reading) = sender.read() else {
+        return Err(failure);
+    };
+    let holder = reading.state.reservation.and_then(|held| held.key);
+    match actor::find(sender.session, &reading, None) {
+        Ok(actor) if holder == Some(actor.key) => Err(Failure::new(
+            Exit::Unsafe,
+            format!(
+                "PR CLEAR was not sent: this host is registered, and its key {} holds the reservation",
+                actor.key
+            ),
+            "stop its user, or leave out --unregistered",
+        )),
+        Ok(actor) => Ok(actor),
+        Err(_) => Err(failure),
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) struct DisksArg {
 impl DisksArg {
     /// Runs the verb and prints its result.
     pub(super) fn run(self, action: &Action, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
+        let interrupts = Interrupts::catch_with_hangup(context.output.is_json());
         let runner = Runner {
             global: &context.global,
             interrupts: &interrupts,

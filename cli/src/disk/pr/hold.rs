@@ -138,13 +138,12 @@ impl Operation for ReleaseArgs {
         let holder = (holder.map(|(_, own)| own))
             .filter(|own| !own_key::has_twin(session, reading, actor.key, *own))
             .unwrap_or(Own::Unknown);
+        let mut may_be_elsewhere = false;
+        let with_key = || (reading.entries()).filter(|(entry, _)| entry.key == actor.key);
         let steps = if held.key.is_none() || holder == Own::Path(actor.path) {
             vec![release(actor.path)]
-        } else if holder == Own::Unknown {
-            // RELEASE through a registered path that does not hold changes nothing.
-            let paths = actor::paths_with_key(session, reading, actor);
-            paths.into_iter().map(release).collect()
-        } else if own_key::is_only_on_own_paths(session, reading, actor.key)
+        } else if holder != Own::Unknown
+            && own_key::is_only_on_own_paths(session, reading, actor.key)
             && session.disk.usages.is_empty()
             && self.kind.is_none_or(|kind| kind == held.kind)
         {
@@ -165,20 +164,19 @@ impl Operation for ReleaseArgs {
             let released = vec![release(actor.path)];
             [preempt.preempt_steps(), released, preempt.register_steps()].concat()
         } else {
-            return Err(held_elsewhere(session.name(), actor.key));
+            // The disk decides: RELEASE through a path that does not hold changes nothing.
+            let paths = actor::paths_with_key(session, reading, actor);
+            may_be_elsewhere = holder != Own::Unknown || with_key().count() > paths.len();
+            paths.into_iter().map(release).collect()
         };
-        // Where the holder is not known, another registration of the key may be the one that holds.
-        let with_key = reading
-            .entries()
-            .filter(|(entry, _)| entry.key == actor.key);
-        let may_be_elsewhere = holder == Own::Unknown && with_key.count() > steps.len();
+        let is_shared = with_key().any(|(entry, own)| own_key::is_foreign(session, entry, own));
         let disk = session.name().to_owned();
         let expectation = move |after: &Condition| {
             // Another host may hold it by now: then it was released all the same.
             if change::read_back_of(after, &disk)?.state.reservation != Some(held) {
                 Ok(())
-            } else if may_be_elsewhere && held.key.is_some() {
-                Err(held_elsewhere(&disk, actor.key).outcome(Outcome::Done))
+            } else if may_be_elsewhere {
+                Err(held_elsewhere(&disk, actor.key, is_shared).outcome(Outcome::Done))
             } else {
                 let what = "the reservation is still there";
                 Err(change::reads_otherwise(what, &disk))
@@ -195,16 +193,22 @@ impl Operation for ReleaseArgs {
     }
 }
 
-fn held_elsewhere(disk: &str, key: Key) -> Failure {
+/// `is_shared`: another initiator is known to have the key.
+fn held_elsewhere(disk: &str, key: Key, is_shared: bool) -> Failure {
+    let next = if is_shared {
+        own_key::shared_key_step(disk, key)
+    } else {
+        format!(
+            "only if no other host uses {key}:\n{}   (takes it over; then release it)",
+            own_key::command(disk, key)
+        )
+    };
     Failure::new(
         Exit::No,
         format!(
             "the reservation was not released: {key} holds it through another nexus, which is a \
              path that is down, an old session, or another host with the same key"
         ),
-        format!(
-            "{}   (takes it over; then release it)",
-            own_key::command(disk, key)
-        ),
+        next,
     )
 }

@@ -19,11 +19,11 @@ use crate::disk::condition::Condition;
 use crate::disk::own::{self, Own};
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::words::quoted;
 use scsi::disk::Way;
 use scsi::iscsi::initiator::{PORTALS_MAX, verbs_isid};
-use scsi::reservation::{Key, RegisterOptions, Registration, ReservationType, Verb};
+use scsi::reservation::{Key, NexusId, RegisterOptions, Registration, ReservationType, Verb};
 
 /// One preemption of this host's own key.
 pub(super) struct OwnPreempt<'a> {
@@ -188,7 +188,7 @@ pub(super) fn register_other_paths(
     aptpl: &Aptpl,
 ) -> Vec<Step> {
     let options: RegisterOptions = register::options_for(reading, actor.path, aptpl);
-    if aptpl.can.host_registration || options.all_target_ports {
+    if aptpl.can.host_registration {
         return Vec::new();
     }
     // Through the kernel's calls, one path stands for all paths of a map.
@@ -221,12 +221,31 @@ pub(super) fn is_dead_path(session: &Session, entry: &Registration, own: Own) ->
                 return false;
             };
             let mut portals = (0..=u8::MAX).take(PORTALS_MAX);
+            // If every portal of the URL works, the session is that of a portal which it omits.
             first.way == Way::Iscsi
+                && session.lacks_paths()
                 && ours == theirs
                 && portals.any(|portal| verbs_isid(portal).0 == isid)
         }
         Own::Unknown => false,
     }
+}
+
+/// Whether this registration is known to be another initiator's, and not that of a dead path or an
+/// old session of this host.
+pub(super) fn is_foreign(session: &Session, entry: &Registration, own: Own) -> bool {
+    let paths = &session.disk.paths;
+    let has_our_name = own::iscsi_port(entry.nexus.as_ref()).is_some_and(|(theirs, _)| {
+        let mut ports = paths
+            .iter()
+            .filter_map(|path| own::iscsi_port(path.nexus.as_ref()));
+        ports.any(|(ours, _)| ours == theirs)
+    });
+    // A missing path of a kernel disk may have an initiator port of its own.
+    let knows_initiators = !session.lacks_paths()
+        || paths[0].way == Way::Iscsi
+        || matches!(entry.nexus, Some(NexusId::Nvme { .. }));
+    own == Own::Other && !has_our_name && knows_initiators
 }
 
 /// Whether several sessions with this key match the same path. At most one is its present session,
@@ -258,14 +277,61 @@ pub(super) fn command(disk: &str, key: Key) -> String {
     )
 }
 
+/// The next step for a key that another initiator has too. Preempting the key would hit that one.
+pub(super) fn shared_key_step(disk: &str, key: Key) -> String {
+    format!(
+        "qctl disk show {}   (another initiator has {key}: release or unregister it there)",
+        quoted(disk)
+    )
+}
+
 /// The next steps for a key that is registered only at nexuses which this host cannot use.
 pub(super) fn removal_steps(disk: &str, key: Key) -> String {
     let name = quoted(disk);
     format!(
-        "if that nexus is a dead path or an old session of this host:\n\
+        "only if no other host uses {key}, and that nexus is a dead path or an old session:\n\
          qctl disk pr register {name} --key {key}\n{}\nqctl disk pr unregister {name} --key {key}",
         command(disk, key)
     )
+}
+
+/// One remark for each key other than `key` that a dead path of this host has.
+pub(super) fn old_key_remarks(session: &Session, reading: &Reading, key: Key) -> Vec<String> {
+    let mut old: Vec<Key> = (reading.entries())
+        .filter(|(entry, own)| entry.key != key && is_dead_path(session, entry, *own))
+        .map(|(entry, _)| entry.key)
+        .collect();
+    old.sort_unstable();
+    old.dedup();
+    let remark = |old| old_key_remark(session, old, key);
+    old.into_iter().map(remark).collect()
+}
+
+/// The remark for a path that is down while this host's key changes from `old` to `key`.
+pub(super) fn old_key_remark(session: &Session, old: Key, key: Key) -> String {
+    format!(
+        "a path that is down keeps the old key {old}, so preempting {key} does not fence it; \
+         `qctl disk pr preempt {} --own-key --victim {old} --key {key}` removes it",
+        quoted(session.name())
+    )
+}
+
+/// Refuses an actor whose path is known not to have its key: only a registrant can preempt.
+pub(super) fn refuse_unregistered(
+    session: &Session,
+    reading: &Reading,
+    Actor { path, key }: Actor,
+) -> Result<(), Failure> {
+    let may_be_ours = |own| own == Own::Path(path) || own == Own::Unknown;
+    if (reading.entries()).any(|(entry, own)| entry.key == key && may_be_ours(own)) {
+        return Ok(());
+    }
+    let disk = session.name();
+    Err(Failure::new(
+        Exit::Conflict,
+        format!("this host is not registered with {key} on {disk}"),
+        format!("qctl disk pr register {} --key {key}", quoted(disk)),
+    ))
 }
 
 /// Refuses `--type` for a PREEMPT that cannot change the type.
@@ -285,6 +351,10 @@ pub(super) fn refuse_type_change(
                 "--victim holder takes the reservation over with the new type",
             ))
         }
+        (Some(kind), None) => Err(Failure::usage(
+            format!("preempting {key} cannot change the type: there is no reservation"),
+            format!("leave out --type; `qctl disk pr reserve DISK --type {kind}` reserves"),
+        )),
         _ => Ok(()),
     }
 }

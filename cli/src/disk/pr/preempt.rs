@@ -142,6 +142,7 @@ impl Operation for Args {
             own_key::refuse_type_change(reading, victim, self.kind)?;
             // If only a dead path has the victim's key, another key of this host preempts it below.
             if let Ok(actor) = actor::find(session, reading, Some(&KeyArg::Value(victim))) {
+                own_key::refuse_unregistered(session, reading, actor)?;
                 let aptpl = Aptpl::keep(session)?;
                 let preempt = OwnPreempt {
                     session,

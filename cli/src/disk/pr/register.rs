@@ -1,7 +1,7 @@
 //! `register`: on every path of this host, each read back.
 
 use super::action::{Operation, Prepared};
-use super::actor;
+use super::{actor, own_key};
 use crate::args::{self, KeyArg};
 use crate::disk::aptpl::{self, Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Sender, Step};
@@ -73,6 +73,14 @@ impl Operation for Args {
         if steps.is_empty() {
             remarks.push(format!("{key} is registered already: nothing was sent"));
         }
+        remarks.extend(own_key::old_key_remarks(session, reading, key));
+        if let Some(old) = &self.old_key
+            && session.lacks_paths()
+            && reading.own.contains(&Own::Unknown)
+        {
+            let old = old.resolve(&reading.state, session.name())?;
+            remarks.extend((old != key).then(|| own_key::old_key_remark(session, old, key)));
+        }
         let sent: Vec<usize> = steps.iter().map(|step| step.path).collect();
         let disk = session.name().to_owned();
         let change = Change {
@@ -92,15 +100,16 @@ impl Operation for Args {
         })
     }
 
-    /// If the disk does not report nexuses, a conflict may mean that the path has the key already.
-    /// Replacing the key with itself succeeds only in that case, and also sets APTPL.
+    /// If the disk does not report nexuses, or paths share a registration, a conflict may mean that
+    /// the path has the key already. Replacing the key with itself succeeds only in that case, and
+    /// also sets APTPL.
     fn send(&self, sender: &mut Sender<'_>, prepared: &Prepared) -> Result<(), Failure> {
         for step in &prepared.change.steps {
             let Err(failure) = sender.send(step) else {
                 continue;
             };
             let Verb::Register {
-                existing: None,
+                existing,
                 new: Some(key),
                 options,
             } = &step.verb
@@ -109,8 +118,10 @@ impl Operation for Args {
             };
             let may_have_key = |reading: Reading| {
                 (reading.entries()).any(|(entry, own)| entry.key == *key && own == Own::Unknown)
+                    || reading.covering(step.path).any(|entry| entry.key == *key)
             };
             if failure.exit != Exit::Conflict
+                || *existing == Some(*key)
                 || !options.also.is_empty()
                 || !sender.read().is_ok_and(may_have_key)
             {
@@ -142,18 +153,26 @@ impl Args {
         options.all_target_ports |= self.all_target_ports;
         let new = Some(key);
         // After a reboot the key that seems to be this path's may belong to the previous session.
-        let entries = reading.entries().filter(|(_, own)| *own == Own::Path(path));
-        let mut entries = entries.map(|(entry, _)| entry).peekable();
-        let may_be_stale = entries.peek().is_some()
-            && entries.all(|entry| {
-                entry.key == key && own::may_be_earlier_session(&session.disk.paths[path], entry)
-            });
+        let may_be_stale = session.may_be_unregistered(reading, path)
+            && reading.covering(path).all(|entry| entry.key == key);
         if self.ignore_existing || may_be_stale && !self.replace {
             return Ok(Some(Verb::RegisterIgnoringExisting { new, options }));
         }
         let reported = own::key_of_path(&reading.state, &reading.own, path);
         let existing = match (&self.old_key, reported) {
-            (Some(old), _) => Some(old.resolve(&reading.state, session.name())?),
+            (Some(old), reported) => {
+                let old = old.resolve(&reading.state, session.name())?;
+                let has = |path, key| reading.covering(path).any(|entry| entry.key == key);
+                // A host that has neither key was preempted, and must get the disk's conflict.
+                let is_registered = session
+                    .working()
+                    .any(|path| has(path, old) || has(path, key));
+                match reported {
+                    Ok(None) if is_registered => None,
+                    Ok(Some(found)) if found == key && !has(path, old) => Some(key),
+                    Ok(_) | Err(CannotTell) => Some(old),
+                }
+            }
             (None, Ok(existing)) => existing,
             (None, Err(CannotTell)) if self.replace => {
                 let mut failure = actor::cannot_tell(session.name());
@@ -224,15 +243,10 @@ pub(super) fn is_registered(
     disk: &str,
 ) -> Result<(), Failure> {
     let reading = change::read_back_of(after, disk)?;
-    let shared = |own: Own| matches!(own, Own::Path(_));
-    let missing = paths.iter().any(|path| {
-        !reading.entries().any(|(entry, own)| {
-            // One registration through all target ports stands for every path of its initiator.
-            let here = own == Own::Path(*path) || (entry.all_target_ports && shared(own));
-            entry.key == key && (here || own == Own::Unknown)
-        })
-    });
-    if missing {
+    let may_be_ours =
+        (reading.entries()).any(|(entry, own)| entry.key == key && own == Own::Unknown);
+    let has_key = |path: &usize| reading.covering(*path).any(|entry| entry.key == key);
+    if !may_be_ours && !paths.iter().all(has_key) {
         let what = format!("{key} is not registered for every path now");
         return Err(change::reads_otherwise(&what, disk));
     }

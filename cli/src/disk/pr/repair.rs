@@ -54,6 +54,7 @@ impl Operation for Args {
         let aptpl = self.aptpl.resolve(session)?;
         if self.own_key {
             let actor = actor::find(session, reading, self.key.as_ref())?;
+            own_key::refuse_unregistered(session, reading, actor)?;
             let may_be_stale = |own| {
                 !matches!(own, Own::Path(path) if session.working().contains(&path))
                     || own_key::has_twin(session, reading, actor.key, own)
@@ -67,7 +68,10 @@ impl Operation for Args {
                     abort: false,
                     aptpl,
                 };
-                return Ok(preempt.prepare("PR PREEMPT (repair)"));
+                let mut prepared = preempt.prepare("PR PREEMPT (repair)");
+                let remarks = own_key::old_key_remarks(session, reading, actor.key);
+                prepared.change.remarks.extend(remarks);
+                return Ok(prepared);
             }
         }
         let findings = audit::findings(session, reading);
@@ -89,6 +93,7 @@ impl Operation for Args {
             ));
         };
         let mut remarks = session.disk.remarks.clone();
+        remarks.extend(own_key::old_key_remarks(session, reading, key));
         let mut steps = Vec::new();
         for finding in &findings {
             match step(reading, finding, key, &aptpl) {

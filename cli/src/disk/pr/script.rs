@@ -48,7 +48,7 @@ struct NoDisks {}
 impl Args {
     /// Runs the verbs in order. Those given as arguments are all parsed before the first one runs.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let interrupts = Interrupts::catch(context.output.is_json());
+        let interrupts = Interrupts::catch_with_hangup(context.output.is_json());
         let actions: Box<dyn Iterator<Item = Result<Option<Action>, Failure>>> =
             if self.verbs.is_empty() {
                 Box::new(std::iter::from_fn(read_line).map(|line| parse(&line?)))

@@ -22,7 +22,8 @@ one of them holds is released with it. APTPL stays as it is.
 
 The key is removed from a path that is down by preempting it, if the disk shows
 that only this host has the key. If the key may have been left on such a path,
-or still holds the reservation, the command exits with 36.
+or still holds the reservation, the command exits with 36. Another initiator
+that has the same key keeps its registration and its reservation.
 
 Examples:
   qctl disk pr unregister /dev/sdb
@@ -69,7 +70,20 @@ impl Operation for Args {
                 options: register::options_for(reading, path, &aptpl),
             },
         }));
+        let mut remarks = session.disk.remarks.clone();
+        let mut foreign = Vec::new();
+        for (entry, own) in reading.entries() {
+            if keys.contains(&entry.key) && own_key::is_foreign(session, entry, own) {
+                let (key, nexus) = (entry.key, view::nexus_words(entry));
+                let holds = holder_words(entry.holder == Some(true));
+                remarks.push(format!(
+                    "{key} stays registered at another initiator ({nexus}){holds}"
+                ));
+                foreign.push((key, nexus));
+            }
+        }
         let expected = Expected {
+            foreign,
             disk: session.name().to_owned(),
             paths: actors.iter().map(|actor| actor.path).collect(),
             counts: keys.iter().map(|&key| (key, count(reading, key))).collect(),
@@ -88,7 +102,7 @@ impl Operation for Args {
             steps,
             expectation: Box::new(move |after| expected.check(after)),
             spc2: false,
-            remarks: session.disk.remarks.clone(),
+            remarks,
         };
         Ok(Prepared {
             aptpl: Some(aptpl),
@@ -127,6 +141,14 @@ fn count(reading: &Reading, key: Key) -> usize {
     entries.filter(|(entry, _)| entry.key == key).count()
 }
 
+const fn holder_words(holds: bool) -> &'static str {
+    if holds {
+        ", and holds the reservation"
+    } else {
+        ""
+    }
+}
+
 /// What must be true after the change.
 struct Expected {
     disk: String,
@@ -135,6 +157,8 @@ struct Expected {
     counts: Vec<(Key, usize)>,
     /// The nexuses of this host that are down, or may be earlier sessions.
     dead_paths: Vec<String>,
+    /// The registrations of other initiators that have one of the keys.
+    foreign: Vec<(Key, String)>,
     lacks_paths: bool,
     /// The user named one key, so other keys of this host may stay.
     names_key: bool,
@@ -153,10 +177,17 @@ impl Expected {
             return Err(change::reads_otherwise(what, &self.disk));
         }
         let holder = reading.state.reservation.and_then(|held| held.key);
+        let may_hold =
+            |entry: &Registration| holder == Some(entry.key) && entry.holder != Some(false);
         let left = reading.state.registrations.iter().find(|entry| {
             let is_dead = is_dead(entry);
-            if self.counts.iter().any(|(key, _)| *key == entry.key) {
-                is_dead || self.lacks_paths || holder == Some(entry.key)
+            if self
+                .foreign
+                .contains(&(entry.key, view::nexus_words(entry)))
+            {
+                false
+            } else if self.counts.iter().any(|(key, _)| *key == entry.key) {
+                is_dead || self.lacks_paths || may_hold(entry)
             } else {
                 is_dead && !self.names_key
             }
@@ -164,18 +195,18 @@ impl Expected {
         let Some(entry) = left else {
             return Ok(());
         };
-        let holds = if holder == Some(entry.key) {
-            ", and holds the reservation"
-        } else {
-            ""
-        };
+        let holds = holder_words(may_hold(entry));
         let message = format!(
             "the working paths are unregistered, but {} is still registered at another nexus \
              ({}){holds}",
             entry.key,
             view::nexus_words(entry)
         );
-        let next = own_key::removal_steps(&self.disk, entry.key);
+        let next = if self.foreign.iter().any(|(key, _)| *key == entry.key) {
+            own_key::shared_key_step(&self.disk, entry.key)
+        } else {
+            own_key::removal_steps(&self.disk, entry.key)
+        };
         Err(Failure::new(Exit::No, message, next).outcome(Outcome::Done))
     }
 }
