@@ -34,7 +34,7 @@ enum Verb {
     Show(One),
     /// Rename a node, or change its addresses or its room for groups
     Set(Set),
-    /// Drain a node: move its groups away and give it no new ones
+    /// Drain a node: move its groups and the quorum disk away, and give it no new groups
     Pause(Pause),
     /// Let a paused node run groups again
     Resume(Resume),

@@ -2,7 +2,8 @@
 //!
 //! A world with several networks has several of these. What may go wrong:
 //! * a datagram is lost, arrives much later, or arrives twice; so datagrams may overtake each other;
-//! * a way from one host to another is cut, for datagrams that are sent from then on, while the way back works.
+//! * a way from one host to another is cut, for datagrams that are sent from then on, while the way back works;
+//! * the same for datagrams alone, while streams pass.
 //!
 //! What does not happen: a datagram that nobody has sent, or one whose bytes are changed. The protocol above checks both,
 //! and its own tests see to that.
@@ -33,6 +34,7 @@ pub struct Network {
     /// How long a late one takes at most.
     pub late_max: Duration,
     cut: BTreeSet<(u8, u8)>,
+    drops_datagrams: BTreeSet<(u8, u8)>,
     /// What is sent there takes so much longer.
     slow: BTreeMap<(u8, u8), Duration>,
     /// When the last message of each stream arrives.
@@ -52,6 +54,7 @@ impl Network {
             delay,
             late_max: Duration::from_secs(1),
             cut: BTreeSet::new(),
+            drops_datagrams: BTreeSet::new(),
             slow: BTreeMap::new(),
             streams: BTreeMap::new(),
         }
@@ -59,7 +62,8 @@ impl Network {
 
     /// Somebody sends a datagram: when it arrives, never, once, or twice.
     pub fn send(&mut self, rng: &mut Rng, now: Instant, from: u8, to: u8) -> Vec<Instant> {
-        if !self.passes(from, to) || rng.chance(self.chances.loss) {
+        let is_dropped = !self.passes(from, to) || self.drops_datagrams.contains(&(from, to));
+        if is_dropped || rng.chance(self.chances.loss) {
             return Vec::new();
         }
         let copies = if rng.chance(self.chances.double) {
@@ -95,6 +99,11 @@ impl Network {
         self.cut.insert((from, to));
     }
 
+    /// No datagram passes from one to the other from now on, as behind a firewall rule for one port.
+    pub fn drop_datagrams(&mut self, from: u8, to: u8) {
+        self.drops_datagrams.insert((from, to));
+    }
+
     /// Nothing passes between these hosts and those.
     pub fn cut_between(&mut self, these: &[u8], those: &[u8]) {
         for (this, that) in these
@@ -124,11 +133,13 @@ impl Network {
     /// The way works again.
     pub fn mend(&mut self, from: u8, to: u8) {
         self.cut.remove(&(from, to));
+        self.drops_datagrams.remove(&(from, to));
     }
 
     /// Every way works, and nothing goes wrong any more.
     pub fn heal(&mut self) {
         self.cut.clear();
+        self.drops_datagrams.clear();
         self.slow.clear();
         self.chances = NetworkChances::default();
     }

@@ -26,14 +26,14 @@ use super::self_stop::Tenure;
 use super::serials::Block;
 use super::stall::StallWatch;
 use crate::host::now;
-use quorum_core::arbitration::{Arbitration, Event, Input, Output, Status, Stopped};
+use quorum_core::arbitration::{Arbitration, Event, Input, KeyMarks, Output, Status, Stopped};
 use quorum_core::times::Times;
 use quorum_core::{Instant, Machine as _};
 use scsi::reservation::Key;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::Duration;
 
@@ -51,6 +51,9 @@ pub(super) struct Wishes {
     /// Keys are to say from now on that a network leads here, or that none does.
     pub(super) is_reached: AtomicBool,
     pub(super) is_unreached: AtomicBool,
+    /// The bits of the [`KeyMarks`] for its next keys, valid once `has_marks` is set.
+    pub(super) marks: AtomicU8,
+    pub(super) has_marks: AtomicBool,
     pub(super) abandon: AtomicBool,
 }
 
@@ -128,6 +131,10 @@ impl Driver {
             }
             if self.wishes.is_unreached.swap(false, Ordering::AcqRel) {
                 self.machine.is_reached(false);
+            }
+            if self.wishes.has_marks.load(Ordering::Acquire) {
+                let bits = self.wishes.marks.load(Ordering::Acquire);
+                self.machine.set_marks(KeyMarks::from_bits(bits));
             }
             self.machine.fed(self.wishes.fed_at());
             match self.next_input() {

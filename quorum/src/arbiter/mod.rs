@@ -75,7 +75,7 @@ use librarian::{Claimed, Librarian};
 use lock::NexusLock;
 use minder::Minder;
 use path::Path;
-use quorum_core::arbitration::{Arbitration, Config, PathId, Stopped};
+use quorum_core::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
 use scsi::reservations::{Companion, Reservations};
 use self_stop::Tenure;
 use serials::Serials;
@@ -141,8 +141,8 @@ pub(crate) struct Manner {
     pub(crate) in_line: bool,
     /// For [`Arbiter::permit`], each time: the disk is one of several.
     pub(crate) asks_first: bool,
-    /// As [`Arbiter::is_reached`], but already for the first key.
-    pub(crate) is_reached: Option<bool>,
+    /// The marks of its first key. Later ones come with [`Arbiter::set_marks`].
+    pub(crate) marks: Option<KeyMarks>,
 }
 
 impl Arbiter {
@@ -264,8 +264,8 @@ impl Arbiter {
         if manner.asks_first {
             machine.ask_first();
         }
-        if let Some(is_reached) = manner.is_reached {
-            machine.is_reached(is_reached);
+        if let Some(marks) = manner.marks {
+            machine.set_marks(marks);
         }
         let driver = Driver {
             machine,
@@ -364,6 +364,15 @@ impl Arbiter {
         };
         no_more.store(false, Ordering::Release);
         now.store(true, Ordering::Release);
+    }
+
+    /// From now on this node's keys carry these marks. Never blocks.
+    pub fn set_marks(&self, marks: KeyMarks) {
+        let before = self.wishes.marks.swap(marks.to_bits(), Ordering::AcqRel);
+        self.wishes.has_marks.store(true, Ordering::Release);
+        if before != marks.to_bits() {
+            self.alarm.ring();
+        }
     }
 
     /// The disk was reset, as the host's kernel tells: in SCSI-2 mode an owner reserves it again at once. Never blocks.

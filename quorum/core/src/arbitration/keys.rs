@@ -14,7 +14,7 @@
 //!   takes effect late cannot look like a survivor, and a holder that came back cannot look like the one
 //!   that was challenged.
 //!
-//! In a cluster an odd serial also says that a network leads to its node: see [`KeyParts::is_reached`].
+//! In a cluster the three lowest bits of the serial also describe the node: see [`KeyMarks`].
 //!
 //! Invariants: a key is handed out once; a serial that would give a key seen on the disk is skipped.
 
@@ -68,6 +68,12 @@ impl KeyParts {
         self.serial % 2 == 1
     }
 
+    /// The marks in the serial. Below protocol level 2 only [`KeyMarks::is_reached`] has a meaning.
+    #[must_use]
+    pub const fn marks(self) -> KeyMarks {
+        KeyMarks(self.serial.to_be_bytes()[3] & KeyMarks::IN_SERIAL)
+    }
+
     /// The key; the serial's higher bits are dropped.
     #[must_use]
     pub fn encode(self) -> Key {
@@ -78,6 +84,73 @@ impl KeyParts {
             unreachable!("the magic is not zero")
         };
         key
+    }
+}
+
+/// What a challenger's key says about its node, so that an owner can give way to a better one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct KeyMarks(u8);
+
+impl KeyMarks {
+    const REACHED: u8 = 1;
+    const MAJORITY: u8 = 2;
+    const WORK: u8 = 4;
+    const IN_SERIAL: u8 = Self::REACHED | Self::MAJORITY | Self::WORK;
+    /// Not part of a key: all nodes of the cluster describe their sides.
+    const HAS_SIDES: u8 = 8;
+
+    /// The marks of a node below protocol level 2.
+    #[must_use]
+    pub const fn new(is_reached: bool) -> Self {
+        Self(if is_reached { Self::REACHED } else { 0 })
+    }
+
+    /// Adds the marks of protocol level 2.
+    #[must_use]
+    pub const fn with_side(self, can_work: bool, has_majority: bool) -> Self {
+        let work = if can_work { Self::WORK } else { 0 };
+        let majority = if has_majority { Self::MAJORITY } else { 0 };
+        Self(self.0 | Self::HAS_SIDES | work | majority)
+    }
+
+    /// Whether a network has led to the node for some seconds.
+    #[must_use]
+    pub const fn is_reached(self) -> bool {
+        self.0 & Self::REACHED != 0
+    }
+
+    /// Whether the node's side may run a group.
+    #[must_use]
+    pub const fn can_work(self) -> bool {
+        self.0 & Self::WORK != 0
+    }
+
+    /// Whether the node's side may run a group and has more than half of all nodes.
+    #[must_use]
+    pub const fn has_majority(self) -> bool {
+        self.0 & Self::MAJORITY != 0
+    }
+
+    /// Whether a node with these marks lets a challenger with a majority go first.
+    pub(super) const fn defers_to_majority(self) -> bool {
+        self.0 & Self::HAS_SIDES != 0 && !self.has_majority()
+    }
+
+    /// Whether a node with these marks lets other challengers go first at a parked disk.
+    pub(super) const fn defers_to_work(self) -> bool {
+        self.0 & Self::HAS_SIDES != 0 && !self.can_work()
+    }
+
+    /// The marks as one byte, for passing them between threads.
+    #[must_use]
+    pub const fn to_bits(self) -> u8 {
+        self.0
+    }
+
+    /// The inverse of [`Self::to_bits`]. Unknown bits are dropped.
+    #[must_use]
+    pub const fn from_bits(bits: u8) -> Self {
+        Self(bits & (Self::IN_SERIAL | Self::HAS_SIDES))
     }
 }
 
@@ -116,8 +189,9 @@ pub(super) struct Serials {
     left: u32,
     /// More were asked for, and have not come.
     asked: bool,
-    /// Only those that say this ([`KeyParts::is_reached`]) are handed out.
-    says: Option<bool>,
+    /// A serial is handed out only if it agrees with `marks` in these bits.
+    mask: u8,
+    marks: KeyMarks,
 }
 
 impl Serials {
@@ -127,13 +201,22 @@ impl Serials {
             next: first,
             left: count,
             asked: false,
-            says: self.says,
+            ..*self
         };
     }
 
     /// From now on keys say whether a network leads here.
     pub(super) const fn say(&mut self, is_reached: bool) {
-        self.says = Some(is_reached);
+        (self.mask, self.marks) = (KeyMarks::REACHED, KeyMarks::new(is_reached));
+    }
+
+    /// From now on keys carry all these marks.
+    pub(super) const fn set_marks(&mut self, marks: KeyMarks) {
+        (self.mask, self.marks) = (KeyMarks::IN_SERIAL, marks);
+    }
+
+    pub(super) const fn marks(&self) -> KeyMarks {
+        self.marks
     }
 
     /// A key that was never handed out and is not among those `seen` on the disk; `None` when the block
@@ -153,7 +236,7 @@ impl Serials {
             let key = parts.encode();
             self.next = (self.next + 1) & BITS_24;
             self.left -= 1;
-            if self.says.is_some_and(|says| says != parts.is_reached()) {
+            if (parts.marks().0 ^ self.marks.0) & self.mask != 0 {
                 continue;
             }
             if !seen.is_some_and(|state| state.has_key(key)) {
@@ -255,6 +338,19 @@ mod tests {
         assert_eq!(serials.take(cluster, node, None), Some(key(22)));
         assert!(serials.should_ask());
         assert!(!serials.should_ask(), "asked once for each refill");
+    }
+
+    #[test]
+    fn a_key_carries_exactly_the_marks_that_were_set() {
+        for bits in 0..16 {
+            let mut serials = Serials::default();
+            serials.set_marks(KeyMarks::from_bits(bits));
+            serials.refill(13, 8);
+            let key = serials.take(ClusterTag::from_bits(1), NodeNumber(1), None);
+            let parts = key.and_then(KeyParts::decode).unwrap();
+            assert_eq!(parts.marks().to_bits(), bits % 8);
+            assert_eq!(parts.marks().is_reached(), parts.is_reached());
+        }
     }
 
     #[test]

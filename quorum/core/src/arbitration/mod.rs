@@ -37,7 +37,7 @@ pub use event::{Event, Refused, Stopped};
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use io::{BarrierKind, CommandId, Input, Output, PathId};
-pub use keys::{KeyOwner, KeyParts, log_name_with_id};
+pub use keys::{KeyMarks, KeyOwner, KeyParts, log_name_with_id};
 pub use stage::Stage;
 pub use tenure::Succession;
 
@@ -146,6 +146,15 @@ impl Arbitration {
     pub const fn is_reached(&mut self, is_reached: bool) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.is_reached(is_reached),
+            Machine::Spc2(_) => {}
+        }
+    }
+
+    /// From now on the keys of this node carry these marks. [`Self::next_deadline`] may be earlier
+    /// afterwards. SCSI-2 has no keys.
+    pub fn set_marks(&mut self, marks: KeyMarks) {
+        match &mut self.0 {
+            Machine::Persistent(machine) => machine.set_marks(marks),
             Machine::Spc2(_) => {}
         }
     }

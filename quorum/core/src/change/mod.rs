@@ -140,6 +140,11 @@ impl Change {
             let groups = revisions.iter().filter_map(Revision::group);
             return groups.flat_map(|group| needed_for(views, group)).collect();
         }
+        if let Verb::PauseNode { .. } = &self.verb {
+            let groups = views.groups.values();
+            let on_disk = groups.filter(|group| group.is_on_quorum_disk());
+            return on_disk.map(|group| group.name.clone()).collect();
+        }
         let Verb::ResumeNode {
             node,
             failback: true,

@@ -121,19 +121,22 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
-        let present = self.views().cluster.hand_over.as_ref();
-        if present.is_none_or(|order| order.to != to || order.since.epoch != self.position.epoch) {
-            edit.set(key(&["cluster", "disk_to"]), to);
-            edit.set(
-                key(&["cluster", "disk_to_since"]),
-                self.position.to_string(),
-            );
-        }
+        self.order_hand_over(&mut edit, to);
         for group in on_it.filter(|group| group.assignment.is_some()) {
             edit.set(of(group, "released"), true);
             edit.delete(of(group, "target"));
         }
         Ok(edit.into_effects())
+    }
+
+    /// Orders the owner to give the quorum disk to this node once the groups on it have stopped.
+    pub(super) fn order_hand_over(&self, edit: &mut Edit<'_>, to: &str) {
+        let present = self.views().cluster.hand_over.as_ref();
+        if present.is_none_or(|order| order.to != to || order.since.epoch != self.position.epoch) {
+            edit.set(key(&["cluster", "disk_to"]), to);
+            let since = self.position.to_string();
+            edit.set(key(&["cluster", "disk_to_since"]), since);
+        }
     }
 
     pub(super) fn hold(&self, name: &str) -> Judged {

@@ -5,6 +5,7 @@ use super::moves::of;
 use super::{Setting, code};
 use crate::ids::NodeNumber;
 use crate::level::Level;
+use crate::placement::may_run;
 use crate::views::{Edit, Group, Named, fields_of, key};
 
 impl Judge<'_> {
@@ -168,7 +169,30 @@ impl Judge<'_> {
         } else {
             edit.delete(key(&["nodes", name, "keep"]));
         }
+        if let Some(heir) = self.heir_of(name, keep) {
+            self.order_hand_over(&mut edit, heir);
+        }
         Ok(edit.into_effects())
+    }
+
+    /// The node that gets the quorum disk when this one is paused. `None` if this one is not the
+    /// owner, if a group on the disk has to stay, or if no other node can take over.
+    fn heir_of(&self, name: &str, keep: bool) -> Option<&str> {
+        let views = self.views();
+        let groups = views.groups.values();
+        let on_disk = groups.filter(|group| group.is_on_quorum_disk() && group.node().is_some());
+        let stays = on_disk.clone().any(|group| keep || group.held);
+        if self.seen.owner != name || stays {
+            return None;
+        }
+        let heirs = views.nodes.values().filter(|node| {
+            let may_own = node.admitted.is_none() && !node.evicted && !node.leaving;
+            let is_member = node.name != name && self.seen.is_member(&node.name);
+            let may_run = |group| may_run(self.database, self.seen, group, node);
+            may_own && is_member && !node.paused && on_disk.clone().all(may_run)
+        });
+        let heir = heirs.min_by_key(|node| node.number)?;
+        Some(&heir.name)
     }
 
     pub(super) fn resume(&self, name: &str, failback: bool) -> Judged {

@@ -99,6 +99,14 @@ pub enum Says {
     /// It has stopped everything that it ran, and takes no grant in this life.
     #[n(5)]
     Leaves,
+    /// It follows this owner, but has missed its last grant. Sent from protocol level 2 on, so that
+    /// the first challenger already knows how many nodes have lost the owner.
+    #[n(6)]
+    Overdue(#[n(0)] NodeNumber),
+    /// It has parked the quorum disk for another side of a partition, so its members must not take
+    /// it. Sent from protocol level 2 on.
+    #[n(7)]
+    GaveWay,
 }
 
 /// An owner's answer to a heartbeat.
@@ -177,8 +185,8 @@ impl Datagram {
     pub const fn turn(&self) -> Option<u64> {
         match &self.body {
             Body::Heartbeat(heartbeat) => match heartbeat.says {
-                Says::Leaves | Says::Parked => None,
-                Says::Seeks | Says::Follows(_) | Says::Waits | Says::Owns(_) => {
+                Says::Leaves | Says::Parked | Says::GaveWay => None,
+                Says::Seeks | Says::Follows(_) | Says::Overdue(_) | Says::Waits | Says::Owns(_) => {
                     Some(heartbeat.number)
                 }
             },

@@ -17,6 +17,7 @@
 //! | what an owner grants, and when all that is over | `owner`, `book` |
 //! | how groups live on while the disk is silent | `promises` |
 //! | who contends for the disk, and when | `succession` |
+//! | which nodes are on this side of a partition | `sides` |
 //! | which of two quorum disks counts | `quorum_disk` |
 //! | who is silent | `heed`: by the time in which this node has listened |
 //! | what people are told of a regroup | `event` |
@@ -41,6 +42,7 @@ mod owner;
 mod peers;
 mod promises;
 mod quorum_disk;
+mod sides;
 mod succession;
 
 pub use book::Book;
@@ -121,6 +123,7 @@ pub struct Membership {
     term: Option<Term>,
     succession: Succession,
     quorum_disk: QuorumDisk,
+    uses_sides: bool,
     leaving: bool,
     stage: Option<Stage>,
     outputs: VecDeque<Output>,
@@ -158,6 +161,7 @@ impl Membership {
             term: None,
             succession: Succession::new(times.discovery),
             quorum_disk: QuorumDisk::default(),
+            uses_sides: false,
             leaving: false,
             stage: None,
             outputs: VecDeque::new(),
@@ -386,7 +390,9 @@ impl Membership {
             return Says::Owns(Age::from(now.saturating_since(term.proof)));
         }
         match self.role(now) {
+            Role::Member { owner } if self.is_grant_overdue() => Says::Overdue(owner),
             Role::Member { owner } => Says::Follows(owner),
+            _ if self.succession.parked && self.succession.for_another_side => Says::GaveWay,
             _ if self.succession.parked => Says::Parked,
             Role::Orphan | Role::Owner { .. } => Says::Waits,
             Role::Seeking => Says::Seeks,

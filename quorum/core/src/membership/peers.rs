@@ -37,12 +37,14 @@ pub(super) struct Peer {
     since: Instant,
     /// The last heartbeat of this node's present life that it has acknowledged.
     acknowledged: Option<u64>,
-    says: Says,
+    pub(super) says: Says,
     applied: Position,
     /// By which change it knows the quorum disk.
     pub(super) disk_since: Option<DiskSince>,
     /// The owner grants it a lease.
     granted: bool,
+    /// When it was last this node's member.
+    pub(super) member_at: Option<Heed>,
 }
 
 impl Peer {
@@ -57,6 +59,7 @@ impl Peer {
             applied: Position::START,
             disk_since: None,
             granted: false,
+            member_at: None,
         }
     }
 
@@ -67,7 +70,7 @@ impl Peer {
 
     /// It is heard, and takes part.
     pub(super) fn takes_part(&self) -> bool {
-        self.heard && !matches!(self.says, Says::Leaves | Says::Parked)
+        self.heard && !matches!(self.says, Says::Leaves | Says::Parked | Says::GaveWay)
     }
 
     /// Notes what it says. False when that is known already, or was overtaken by something later.
@@ -106,7 +109,11 @@ impl Membership {
             member: if owns {
                 peer.granted
             } else {
-                peer.heard && matches!(peer.says, Says::Follows(_) | Says::Owns(_))
+                peer.heard
+                    && matches!(
+                        peer.says,
+                        Says::Follows(_) | Says::Overdue(_) | Says::Owns(_)
+                    )
             },
             waits: peer.heard && peer.says == Says::Waits,
             is_there: peer.heard && peer.says != Says::Leaves,
@@ -174,6 +181,9 @@ impl Membership {
             }
             let granted = owns && heard && acknowledges && !expelled && peer.says != Says::Leaves;
             let was = std::mem::replace(&mut peer.granted, granted);
+            if granted {
+                peer.member_at = Some(heed);
+            }
             if owns && granted != was {
                 self.tell(if granted {
                     MembershipEvent::Joined { node }

@@ -96,8 +96,8 @@ impl Says {
     /// The same of a node whose disk counts no more: it owns nothing, and follows nobody.
     pub(super) const fn without_the_disk(self) -> Self {
         match self {
-            Self::Owns(_) | Self::Follows(_) => Self::Seeks,
-            Self::Seeks | Self::Waits | Self::Parked | Self::Leaves => self,
+            Self::Owns(_) | Self::Follows(_) | Self::Overdue(_) => Self::Seeks,
+            Self::Seeks | Self::Waits | Self::Parked | Self::GaveWay | Self::Leaves => self,
         }
     }
 }

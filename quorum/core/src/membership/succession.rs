@@ -4,6 +4,9 @@
 //! looks for others first. Of those that hear each other two contend at a time, in the order of their numbers. When they
 //! have had time enough to win, the next two try. The winner calls, and the others withdraw.
 //!
+//! From protocol level 2 on, an owner that is heard but grants nothing counts as silent,
+//! because it may be unable to hear.
+//!
 //! After a power cut nothing runs anywhere, and nobody knows. An owner that no network leads to may have lived until a moment
 //! ago: only a key that it has not removed proves that it has granted nothing since. So whoever boots stands in line at the disk
 //! while it looks for others, and the leases of before are counted from then. Without a link it looks for nobody, and waits for one.
@@ -39,8 +42,10 @@ pub(super) struct Succession {
     in_line: bool,
     /// This node gave the disk away, and has heard of no owner since.
     pub(super) parked: bool,
-    /// It gives the disk to whoever is reached by a network, as this node is not.
-    gives_way: bool,
+    /// It is giving the disk to a better node, and then leaves it alone for this long.
+    gives_way: Option<Duration>,
+    /// It parks the disk, or has parked it, for another side of a partition.
+    pub(super) for_another_side: bool,
     /// The disk is promised to this node.
     heir: Option<NodeNumber>,
     /// No network has led to this node since its host was switched on: it looks for others when one does.
@@ -59,7 +64,8 @@ impl Succession {
             contending: false,
             in_line: false,
             parked: false,
-            gives_way: false,
+            gives_way: None,
+            for_another_side: false,
             heir: None,
             waits_for_link: false,
         }
@@ -70,6 +76,12 @@ impl Succession {
         (self.owner, self.granted_at) = (Some(me), None);
         (self.contending, self.suspected, self.parked) = (false, false, false);
         self.in_line = false;
+        self.keeps_the_disk();
+    }
+
+    /// Forgets an intention to give way.
+    const fn keeps_the_disk(&mut self) {
+        (self.gives_way, self.for_another_side) = (None, false);
     }
 
     fn ends(&self) -> Heed {
@@ -103,7 +115,28 @@ impl Membership {
 
     /// This node is about to give the disk away because no network leads to it.
     pub const fn gives_way(&mut self) {
-        self.succession.gives_way = true;
+        self.succession.gives_way = Some(GIVEN_WAY);
+    }
+
+    /// This node is about to give the disk to a better side, which needs at most a turn to take it.
+    pub(crate) fn gives_way_for_a_turn(&mut self) {
+        self.succession.gives_way = Some(self.times.turn());
+        self.succession.for_another_side = true;
+    }
+
+    /// The log has ended before it took the mark of the hand-over.
+    pub(crate) const fn has_not_given_way(&mut self) {
+        self.succession.keeps_the_disk();
+    }
+
+    pub(crate) const fn contends(&self) -> bool {
+        self.succession.contending || self.succession.in_line
+    }
+
+    /// Whether the last grant is half as old as one that makes this node suspect its owner.
+    pub(super) fn is_grant_overdue(&self) -> bool {
+        let is_old = |at| self.listener.heed().since(at) > self.times.suspicion() / 2;
+        self.uses_sides && self.succession.granted_at.is_some_and(is_old)
     }
 
     /// This node has left the disk alone for a while, and need not do so any more.
@@ -116,13 +149,8 @@ impl Membership {
 
     /// It has given the disk away, and waits for another owner.
     pub(super) fn has_parked(&mut self) {
-        let gave_way = std::mem::take(&mut self.succession.gives_way);
-        let patience = if gave_way {
-            GIVEN_WAY
-        } else {
-            self.times.discovery
-        };
-        self.waits_for_an_owner(patience);
+        let patience = self.succession.gives_way.take();
+        self.waits_for_an_owner(patience.unwrap_or(self.times.discovery));
         self.succession.parked = true;
     }
 
@@ -176,19 +204,35 @@ impl Membership {
     pub(super) fn hears_of_an_owner(&mut self, now: Instant, from: NodeNumber, says: Says) {
         match says {
             Says::Owns(proof) => {
-                self.hears_owner(now, from, proof);
+                let is_known = self.succession.owner == Some(from);
+                let is_young = proof.span() <= self.times.old_proof();
+                // Only a grant shows that the owner also hears this node.
+                if !(self.uses_sides && is_known && is_young) {
+                    self.hears_owner(now, from, proof);
+                }
             }
             Says::Parked if self.succession.owner == Some(from) => self.suspect(Suspicion::Parked),
+            // If the other side does not take the disk, the former owner must get it back: only that
+            // node knows not to give way again.
+            Says::GaveWay if self.follows() == Some(from) => {
+                self.waits_for_an_owner(self.times.turn() + self.times.arbitration.challenge_wait);
+            }
             // A broken link to the owner is no reason to disturb it for ever.
-            Says::Follows(owner) if owner != self.me => {
+            Says::Follows(owner) | Says::Overdue(owner) if owner != self.me => {
                 let without_lease = !self.lease().runs(now) && self.term.is_none();
-                if without_lease && self.stands(Guard::OthersAreBelieved) {
+                if without_lease && self.stands(Guard::OthersAreBelieved) && !self.has_majority() {
                     self.succession.since = self.listener.heed();
                     self.succession.patience = self.times.discovery;
                     self.succession.suspected = false;
                 }
             }
-            Says::Follows(_) | Says::Parked | Says::Waits | Says::Seeks | Says::Leaves => {}
+            Says::Follows(_)
+            | Says::Overdue(_)
+            | Says::Parked
+            | Says::GaveWay
+            | Says::Waits
+            | Says::Seeks
+            | Says::Leaves => {}
         }
     }
 
@@ -290,7 +334,11 @@ impl Membership {
     }
 
     fn has_its_turn(&self) -> bool {
-        let peers = self.peers.iter().filter(|(_, peer)| peer.takes_part());
+        // Nodes that are heard from the other side of a partition do not contend for this one.
+        let is_split = self.uses_sides && self.succession.why == Suspicion::Silent;
+        let peers = self.peers.iter().filter(|(node, peer)| {
+            peer.takes_part() && (!is_split || self.lacks_an_owner_too(**node))
+        });
         let before = peers.clone().filter(|(node, _)| **node < self.me).count();
         let all = peers.count() + 1;
         let waited = self.listener.heed().since(self.succession.ends());

@@ -62,6 +62,8 @@ impl Node {
         let heir = heir.filter(|order| order.since.epoch == position.epoch);
         let heir = heir.and_then(|order| views.nodes.get(&order.to));
         self.membership.heir(heir.map(|node| node.number));
+        self.membership
+            .use_sides(views.cluster.has_level(Level::TWO));
         self.membership.quorum_disk(views.cluster.disk_since);
         // Whose copy was set aside still knows whom to listen to.
         if !nodes.is_empty() {

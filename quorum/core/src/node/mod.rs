@@ -62,7 +62,7 @@ use state::States;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use trust::Trust;
-use yielding::Reach;
+use yielding::{Reach, Yielding};
 
 /// What a node is from the start of its service on.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -111,6 +111,7 @@ pub struct Node {
     networks: BTreeMap<String, Interface>,
     /// None until somebody has looked.
     reach: Option<Reach>,
+    yielding: Yielding,
     boot: Boot,
     order_checked_at: start_order::CheckedAt,
     /// The quorum disk and a copy contradict each other, and a person has to choose.
@@ -215,6 +216,7 @@ impl Node {
             size: Size::default(),
             networks: BTreeMap::new(),
             reach: None,
+            yielding: Yielding::default(),
             boot: Boot::default(),
             order_checked_at: None,
             contradiction: None,
@@ -515,7 +517,7 @@ impl Node {
             // What was just asked or ordered is written now, and not when the next heartbeat comes.
             self.drain_local_copy(now);
             if self.outputs.len() == before && self.views.position == position {
-                return;
+                return self.check_own_side(now);
             }
         }
     }

@@ -106,6 +106,18 @@ pub enum Event {
     },
     /// No network leads to this node: it gives the quorum disk to one that clients reach.
     GivesWay,
+    /// This owner has at most half of the nodes, and gives the quorum disk to a side with more.
+    GivesWayToMajority {
+        /// The challenger on that side.
+        to: NodeNumber,
+    },
+    /// This owner's side may run nothing, so it gives the quorum disk to a side that may.
+    GivesWayToWork {
+        /// The challenger on that side.
+        to: NodeNumber,
+    },
+    /// No other node took the disk when this one gave way. It keeps the disk for ten minutes.
+    GaveWayInVain,
     /// Another node knows of a later change of the quorum disk: this one gives the disk back that it owned.
     DiskIsOld,
     /// A member sent what cannot be read.

@@ -108,6 +108,7 @@ impl Node {
         if let Some(term) = &mut self.term {
             (term.claim, term.above) = (claim, above);
         }
+        self.note_last_epoch(now, log.position().epoch);
         match Claimed::new(self.me, self.cluster, Copy::new(log), copy.clone()) {
             Ok(mut claimed) => {
                 if !is_final {
@@ -239,6 +240,7 @@ impl Node {
             if let Some(term) = &mut self.term {
                 term.parks = false; // what ended may have been the mark
             }
+            self.cancel_giving_way();
         }
         self.settle(now);
     }

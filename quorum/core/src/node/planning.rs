@@ -52,7 +52,10 @@ impl Node {
             ordering.order(now.clock.wall_ms, order.who, order.reason, order.effects);
         }
         let newest = ordering.newest();
-        if placement::disk_goes_to_with(guards, newest, &seen, after(newest)).is_some() {
+        // The mark would overtake an order that the log does not have yet, and nobody would know the heir.
+        let is_logged = self.views.views.cluster.hand_over == newest.views().cluster.hand_over;
+        let heir = placement::disk_goes_to_with(guards, newest, &seen, after(newest));
+        if is_logged && heir.is_some() {
             self.park();
         }
     }

@@ -1,24 +1,50 @@
-//! An owner of the quorum disk that no network leads to gives it to a node that one does.
+//! When a live owner gives the quorum disk to a challenger.
 //!
-//! Everybody has a way to the disk. So an owner without its cables would defend it for ever, and run groups that no client finds. The
-//! others would stand still meanwhile, without anybody to grant them time.
+//! Every node reaches the disk, so an owner on the wrong side of a partition could defend it for
+//! ever, while the nodes that clients reach run nothing. The disk is all that the two sides share,
+//! so a challenger describes its side by the [marks](KeyMarks) in its key.
 //!
-//! Invariant: whoever gives way has no link, hears nobody, and has met the key of a node that a network has led to for some seconds.
-//! Behind one dead switch no key says that. And whoever has given way says it only some seconds after it has its link back, so two
-//! nodes never give way to each other in turn.
+//! | the owner gives way if it | and the challenger |
+//! |---|---|
+//! | has no link, and hears nobody | has had a link for five seconds |
+//! | has a side that may run nothing | has a link, and a side that may run something |
+//! | has at most half of the nodes | has more than half, and they may run something |
+//!
+//! The disk never passes back and forth. Each row moves it to a better side in one order (a link,
+//! then work, then a majority), and no side claims a later advantage without the earlier ones.
+//! Behind one dead switch no key claims a majority. An owner that gave way in vain ignores the last
+//! two rows for ten minutes.
 
 use super::{Event, Node, Now, Output};
 use crate::Instant;
+use crate::arbitration::{KeyMarks, KeyParts};
+use crate::ids::{Epoch, NodeNumber};
+use crate::placement;
+use crate::views::Group;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A network has worked for so long before it counts: a switch may start again.
 const STEADY: Duration = Duration::from_secs(5);
+
+/// How long an owner ignores better sides after none of them took the disk that it had parked.
+const IGNORES_MARKS: Duration = Duration::from_mins(10);
 
 /// Whether a network leads to this node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Reach {
     works: bool,
     since: Instant,
+}
+
+/// What a node remembers about its side, and about giving way.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Yielding {
+    /// While the node contends: whether its side may run anything, and when that was checked.
+    side_can_work: Option<(bool, Instant)>,
+    /// The epoch in which the node last parked for a better side.
+    gave_way_in: Option<Epoch>,
+    ignores_marks_until: Instant,
 }
 
 impl Node {
@@ -37,6 +63,18 @@ impl Node {
         self.reach.is_some_and(is_steady)
     }
 
+    /// The marks for this node's next keys on the quorum disk.
+    #[must_use]
+    pub fn key_marks(&self, now: Instant) -> KeyMarks {
+        let marks = KeyMarks::new(self.is_reached(now));
+        // An owner takes the remaining disks of its set without regard to any challenger.
+        if !self.membership.uses_sides() || self.term.is_some() {
+            return marks;
+        }
+        let can_work = self.yielding.side_can_work.is_some_and(|(can, _)| can);
+        marks.with_side(can_work, can_work && self.membership.has_majority())
+    }
+
     /// Is it known that no network leads here?
     pub(super) fn is_cut_off(&self) -> bool {
         self.reach.is_some_and(|reach| !reach.works)
@@ -50,12 +88,89 @@ impl Node {
 
     /// As the owner this node has met another one's key, which says whether a network leads there.
     pub fn challenged(&mut self, now: Now, by_one_that_is_reached: bool) {
-        let parks = self.term.is_none_or(|term| term.parks) || !self.may_park();
-        if by_one_that_is_reached && !parks && self.hears_nobody_by_itself() {
+        if by_one_that_is_reached && self.may_give_way() && self.hears_nobody_by_itself() {
             self.push(Output::Event(Event::GivesWay));
             self.membership.gives_way();
             self.park();
         }
         self.settle(now);
+    }
+
+    /// The owner has removed this challenger's key. Gives way if the key's side is the better one.
+    pub(crate) fn compare_sides(&mut self, now: Now, key: KeyParts) {
+        let heeds_marks = now.at >= self.yielding.ignores_marks_until;
+        // An owner that is still reading the log may judge by an old database.
+        let decides = self.may_give_way() && self.is_ordering();
+        if !self.membership.uses_sides() || !heeds_marks || !decides {
+            return;
+        }
+        let (marks, to) = (key.marks(), key.node);
+        let has_link = marks.is_reached() || marks.has_majority();
+        let side = || self.membership.side().filter(|node| *node != to);
+        let event = if marks.has_majority() && !self.membership.has_majority() {
+            Event::GivesWayToMajority { to }
+        } else if marks.can_work() && has_link && !self.can_work(now, side().collect()) {
+            Event::GivesWayToWork { to }
+        } else {
+            return;
+        };
+        self.yielding.gave_way_in = Some(self.views.position.epoch);
+        self.push(Output::Event(event));
+        self.membership.gives_way_for_a_turn();
+        self.park();
+        self.settle(now);
+    }
+
+    fn may_give_way(&self) -> bool {
+        self.term.is_some_and(|term| !term.parks) && self.may_park()
+    }
+
+    /// The log has ended before it took the mark. The next challenge decides anew.
+    pub(super) const fn cancel_giving_way(&mut self) {
+        self.yielding.gave_way_in = None;
+        self.membership.has_not_given_way();
+    }
+
+    /// This node has taken the disk, and found a log that ends in this epoch.
+    pub(super) fn note_last_epoch(&mut self, now: Now, last: Epoch) {
+        if self.yielding.gave_way_in.take() == Some(last) {
+            self.yielding.ignores_marks_until = now.at + IGNORES_MARKS;
+            self.push(Output::Event(Event::GaveWayInVain));
+        }
+    }
+
+    /// Keeps a contender's marks current. With many groups that is too slow for every packet.
+    pub(super) fn check_own_side(&mut self, now: Now) {
+        let is_due = |(_, at): (bool, Instant)| now.at >= at + self.times.heartbeat / 4;
+        if !self.membership.uses_sides() || !self.membership.contends() {
+            self.yielding.side_can_work = None;
+        } else if self.yielding.side_can_work.is_none_or(is_due) {
+            let can_work = self.can_work(now, self.membership.side().collect());
+            self.yielding.side_can_work = Some((can_work, now.at));
+        }
+    }
+
+    /// Whether one of these nodes has a wanted group or may get one. While no group is wanted, any
+    /// node that is not paused counts.
+    fn can_work(&self, now: Now, side: BTreeSet<NodeNumber>) -> bool {
+        let views = &self.views.views;
+        let nodes = views.nodes.values();
+        let nodes: Vec<_> = nodes.filter(|node| side.contains(&node.number)).collect();
+        let mut wanted = views.groups.values().filter(|one| one.wanted).peekable();
+        let all_paused = nodes.iter().all(|node| node.paused || node.leaving);
+        if wanted.peek().is_none() {
+            return !all_paused;
+        }
+        let has = |group: &Group| {
+            let present = group.assignment.as_ref().filter(|one| !one.released);
+            present.is_some_and(|one| nodes.iter().any(|node| node.name == one.node))
+        };
+        let may_get = |group: &Group| {
+            let seen = self.seen_of(now.at, Some(&[group.name.clone()].into()));
+            let database = self.copy().database();
+            let may_run = |node| placement::may_run(database, &seen, group, node);
+            nodes.iter().copied().any(may_run)
+        };
+        wanted.any(|group| has(group) || !all_paused && may_get(group))
     }
 }

@@ -74,6 +74,14 @@ pub fn avoided(database: &Database, seen: &Seen, clock: Clock) -> Vec<String> {
     nodes.map(|node| node.name.clone()).collect()
 }
 
+/// Whether this node could run the group if it owned the quorum disk.
+pub(crate) fn may_run(database: &Database, seen: &Seen, group: &Group, node: &Node) -> bool {
+    let next = database.position();
+    let board = Board::new(database, seen, next, Clock::default(), Guards::ALL_ON);
+    let obstacle = board.obstacle(group, node);
+    obstacle.is_none_or(|why| matches!(why, Obstacle::DiskIsWith(_)))
+}
+
 impl<'a> Board<'a> {
     /// What keeps this node from running this group; none when it may.
     pub(super) fn obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {

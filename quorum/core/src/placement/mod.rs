@@ -31,6 +31,7 @@ mod together;
 mod votes;
 mod waits;
 
+pub(crate) use candidates::may_run;
 pub use candidates::{Obstacle, avoided};
 pub use forecast::{Fate, Forecast, WhatIf, forecast, if_its_node_fails};
 #[doc(hidden)]

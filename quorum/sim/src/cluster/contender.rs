@@ -5,7 +5,7 @@ use super::step::Step;
 use crate::arbitration::disk::Nexus;
 use quorum_core::Instant;
 use quorum_core::arbitration::{
-    Arbitration, CommandId, Config, Event, Input, NodeNumber, Output, Stopped,
+    Arbitration, CommandId, Config, Event, Input, KeyMarks, NodeNumber, Output, Stopped,
 };
 use quorum_core::tenancy::custody::{self, ArbiterOrder, Contention, Hold, News, Slot, Turn};
 use scsi::reservation::{Answer, Exchange, Key, Uncertainty, Verb};
@@ -88,7 +88,7 @@ impl World {
     }
 
     fn start_arbiter(&mut self, number: u8, slot: Slot, in_line: bool, asks_first: bool) {
-        let (now, is_reached) = (self.shows(number), self.is_reached(number));
+        let (now, marks) = (self.shows(number), self.key_marks(number));
         let (times, mode) = (self.times.arbitration, self.mode);
         let slots = &mut self.host(number).slots;
         // A host has one way to each disk, and whoever gives it back still uses that.
@@ -111,7 +111,7 @@ impl World {
         if asks_first {
             machine.ask_first();
         }
-        machine.is_reached(is_reached);
+        machine.set_marks(marks);
         if let Some(one) = self.slot(number, slot) {
             (one.machine, one.fed_at, one.term) = (Some(machine), now, term);
         }
@@ -119,16 +119,17 @@ impl World {
         self.arbiter(number, slot, Input::Fed);
     }
 
-    /// The service lives, and its keys say whether a network leads to it.
-    fn feed(&mut self, number: u8, slot: Slot) {
-        let is_reached = self.is_reached(number);
-        self.drive(number, slot, |machine, _| machine.is_reached(is_reached));
-        self.arbiter(number, slot, Input::Fed);
+    /// The service passes the marks for its keys to its arbiters whenever it has run.
+    pub(super) fn pass_marks(&mut self, number: u8) {
+        let marks = self.key_marks(number);
+        let slots = self.host(number).slots.all.values_mut();
+        let machines = slots.filter_map(|one| one.machine.as_mut());
+        machines.for_each(|machine| machine.set_marks(marks));
     }
 
-    fn is_reached(&self, number: u8) -> bool {
+    fn key_marks(&self, number: u8) -> KeyMarks {
         let node = self.hosts[&number].node.as_ref();
-        node.is_some_and(|node| node.is_reached(self.shows(number)))
+        node.map_or_else(KeyMarks::default, |node| node.key_marks(self.shows(number)))
     }
 
     fn slots_of(&self, number: u8) -> Vec<Slot> {
@@ -150,7 +151,7 @@ impl World {
             let due = machine.next_deadline().is_some_and(|due| due <= now);
             if now.saturating_since(one.fed_at) >= often {
                 one.fed_at = now;
-                self.feed(number, slot);
+                self.arbiter(number, slot, Input::Fed);
             }
             if due {
                 self.arbiter(number, slot, Input::Tick);

@@ -3,6 +3,7 @@
 use quorum_core::change::{Change, NewResource, Setting, Verb};
 use quorum_core::database::{Database, Effect, Key, Transaction, What};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
+use quorum_core::level::Level;
 use quorum_core::placement::Seen;
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
@@ -25,7 +26,7 @@ pub(super) fn admission(number: u8) -> Verb {
 }
 
 /// The database of a cluster of so many nodes, with these groups.
-pub(super) fn database(nodes: u8, groups: &[&str]) -> Database {
+pub(super) fn database(nodes: u8, groups: &[&str], level: Level) -> Database {
     let mut database = Database::new();
     let create = Verb::CreateCluster {
         name: "sim".into(),
@@ -36,7 +37,11 @@ pub(super) fn database(nodes: u8, groups: &[&str]) -> Database {
         fingerprint: fingerprint(1),
         addresses: vec!["10.0.0.1:3343".into()],
     };
-    change(&mut database, create);
+    let mut effects = judge(&database, create);
+    if level > Level::ONE {
+        effects.extend(judge(&database.with(&effects), Verb::RaiseLevel { level }));
+    }
+    follow(&mut database, effects);
     for node in 2..=nodes {
         change(&mut database, admission(node));
         let key = Key::of(&["nodes", &node_name(node), "admitted"]);
@@ -65,14 +70,18 @@ pub(super) fn fingerprint(node: u8) -> String {
 }
 
 fn change(database: &mut Database, verb: Verb) {
+    let effects = judge(database, verb);
+    follow(database, effects);
+}
+
+fn judge(database: &Database, verb: Verb) -> Vec<Effect> {
     let next = Position {
         epoch: Epoch(1),
         place: database.position().place + 1,
     };
-    let effects = Change::from(verb)
+    Change::from(verb)
         .judge(database, &Seen::default(), next)
-        .expect("a cluster can be made");
-    follow(database, effects);
+        .expect("a cluster can be made")
 }
 
 fn follow(database: &mut Database, effects: Vec<Effect>) {

@@ -19,6 +19,7 @@
 //! | disks that nodes and witnesses host | `hosted` |
 //! | a cluster that is begun anew on another disk; after a lost majority | `recovery`; `lost_majority` |
 //! | hosts that no network leads to | `cables` |
+//! | which side of a lasting partition must win | `partitions` |
 //! | the log on the disk, and what is in it | `log`, `truth` |
 //! | what people ask for | `people` |
 //! | what may go wrong | `faults` |
@@ -51,6 +52,7 @@ mod log;
 mod lost_majority;
 mod monitors;
 mod one_fault;
+mod partitions;
 mod people;
 mod plan;
 mod recovery;

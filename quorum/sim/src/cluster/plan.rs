@@ -2,11 +2,11 @@
 
 use super::World;
 use super::checkers::{Checkers, Excuse};
-use super::first::{GROUPS, node_name};
-use super::lost_majority;
+use super::first::{GROUPS, database, node_name};
 use super::people::PATIENCE;
 use super::transitions::Standing;
 use super::world::Chances;
+use super::{lost_majority, partitions};
 use crate::clock::Clock;
 use crate::network::NetworkChances;
 use crate::phases::{Suffering, get_somewhere, suffer};
@@ -15,6 +15,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::database::Value;
+use quorum_core::level::Level;
 use quorum_core::node::{Guards, Node};
 use quorum_core::times::{ClusterTimes, Profile};
 use std::collections::BTreeMap;
@@ -30,6 +31,10 @@ const GOES_PLACES: u64 = 8;
 const HAS_SETS: u64 = 2;
 /// In one world of so many nodes and witnesses host the disks, and in which of them.
 const HOSTS_DISKS: (u64, u64) = (16, 9);
+/// One world of so many stays at protocol level 1.
+const HAS_LEVEL_ONE: u64 = 5;
+/// One seed of so many also plays a lasting partition, in a cluster of its own.
+const PLAYS_A_PARTITION: u64 = 3;
 /// Cables have numbers of their own, whatever the seed is.
 const CABLES: u64 = 0x6361_626c_6573;
 /// So many leases long things go wrong.
@@ -56,6 +61,15 @@ impl Report {
             simulated: world.now.elapsed_since_zero(),
         }
     }
+
+    /// Adds this report's figures to those of a later world.
+    fn followed_by(self, mut next: Self) -> Self {
+        for (what, count) in self.counts {
+            *next.counts.entry(what).or_default() += count;
+        }
+        next.simulated += self.simulated;
+        next
+    }
 }
 
 impl Suffering for World {
@@ -76,7 +90,7 @@ impl Suffering for World {
 #[must_use]
 pub fn run(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
-    let world = world(&mut rng, guards);
+    let world = world(seed, &mut rng, guards);
     live(seed, rng, world, tells)
 }
 
@@ -84,7 +98,7 @@ pub fn run(seed: u64, guards: Guards, tells: bool) -> Report {
 #[must_use]
 pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
-    let mut world = world(&mut rng, guards);
+    let mut world = world(seed, &mut rng, guards);
     world.keeps_writes = true;
     live(seed, rng, world, tells)
 }
@@ -157,14 +171,18 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     if (has_sets || hosts_disks(seed)) && !world.is_broken() {
         lost_majority::play(&mut world, &mut way);
     }
-    Report::of(world)
+    let report = Report::of(world);
+    if report.violations.is_empty() && seed.is_multiple_of(PLAYS_A_PARTITION) {
+        return report.followed_by(partitions::play(seed, Level::NEWEST, tells));
+    }
+    report
 }
 
-fn pick<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
     of[usize::try_from(rng.below(of.len() as u64)).unwrap_or(0)]
 }
 
-fn world(rng: &mut Rng, guards: Guards) -> World {
+fn world(seed: u64, rng: &mut Rng, guards: Guards) -> World {
     let profile = pick(
         rng,
         &[
@@ -186,7 +204,13 @@ fn world(rng: &mut Rng, guards: Guards) -> World {
         .collect();
     // Some machines are invited later.
     let nodes = u8::try_from(hosts - rng.below(hosts - 1)).unwrap_or(2);
-    let mut world = World::new(Mode::Persistent, times, &clocks, nodes, &GROUPS, rng.draw());
+    let level = if seed % HAS_LEVEL_ONE == HAS_LEVEL_ONE - 1 {
+        Level::ONE
+    } else {
+        Level::NEWEST
+    };
+    let log = database(nodes, &GROUPS, level);
+    let mut world = World::with_log(Mode::Persistent, times, &clocks, log, rng.draw());
     world.guards = guards;
     world.network.delay.1 = times.network_delay * pick(rng, &[1, 1, 10]);
     world.network.chances = NetworkChances {

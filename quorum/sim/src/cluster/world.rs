@@ -15,7 +15,9 @@ use crate::rng::Rng;
 use crate::schedule::Schedule;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
+use quorum_core::database::Database;
 use quorum_core::ids::{Life, NodeNumber};
+use quorum_core::level::Level;
 use quorum_core::membership::Body;
 use quorum_core::node::{Guards, Node, Now, Origin};
 use quorum_core::placement;
@@ -125,7 +127,19 @@ impl World {
         groups: &[&str],
         seed: u64,
     ) -> Self {
-        let log = database(nodes, groups);
+        let log = database(nodes, groups, Level::NEWEST);
+        Self::with_log(mode, times, clocks, log, seed)
+    }
+
+    /// The same for the cluster in this log.
+    pub(super) fn with_log(
+        mode: Mode,
+        times: ClusterTimes,
+        clocks: &[Clock],
+        log: Database,
+        seed: u64,
+    ) -> Self {
+        let nodes = u8::try_from(log.views().nodes.len()).unwrap_or(u8::MAX);
         let mut rng = Rng(seed);
         let mut hosts = BTreeMap::new();
         for (number, clock) in (1..).zip(clocks) {
@@ -279,12 +293,13 @@ impl World {
         match step {
             Step::Datagram(from, to, datagram) => {
                 let (now, old) = (self.now, self.times.old_proof());
+                let needs_grants = self.truth.database.views().cluster.has_level(Level::TWO);
                 let host = self.host(to);
                 let life = life_of(to, host.life);
                 let own = host.node.as_ref();
                 let own = own.map(|node| node.views().cluster.disk_since);
                 host.silence.knows(own.unwrap_or_default());
-                host.silence.hear(now, &datagram, old, life);
+                host.silence.hear(now, &datagram, old, life, needs_grants);
                 if matches!(datagram.body, Body::Grant(_)) {
                     host.granted = Some((from, datagram));
                 }
@@ -374,6 +389,7 @@ impl World {
             change(&mut host.custody, node, now);
         }
         self.follow_owner_of_set(number);
+        self.pass_marks(number);
         self.drain(number);
         self.note_transition(number);
         Checkers::look_at(self, number);

@@ -9,12 +9,12 @@ use crate::log::Wanted;
 use crate::lun::{Lun, LunReader};
 use crate::service::hosted::{DiskName, Reading, open_log};
 use qlog::{Cluster, Format, Storage};
-use quorum_core::arbitration::{ClusterTag, Config};
+use quorum_core::arbitration::{ClusterTag, Config, KeyMarks};
 use quorum_core::database::Database;
 use quorum_core::tenancy::custody::{ArbiterOrder, Contention, Hold, LogState, News, Step, Turn};
 use scsi::disk::{Disk, Options, Purpose};
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -48,8 +48,8 @@ struct Term {
 pub struct Contender {
     orders: Sender<ContenderOrder>,
     present: Present,
-    /// A network leads to this node, by the last word of its service.
-    is_reached: Arc<AtomicBool>,
+    /// The bits of the marks that the service has last set for this node's keys.
+    marks: Arc<AtomicU8>,
 }
 
 type Present = Arc<Mutex<Option<Term>>>;
@@ -100,9 +100,9 @@ impl Contender {
         report: Report,
     ) -> io::Result<Self> {
         let (orders, ordered) = channel();
-        let (present, is_reached) = (Present::default(), Arc::default());
+        let (present, marks) = (Present::default(), Arc::default());
         let work = Work {
-            is_reached: Arc::clone(&is_reached),
+            marks: Arc::clone(&marks),
             seat,
             wwid,
             report,
@@ -117,7 +117,7 @@ impl Contender {
         Ok(Self {
             orders,
             present,
-            is_reached,
+            marks,
         })
     }
 
@@ -168,9 +168,14 @@ impl Contender {
     /// The node is well and wants the disk defended; its keys say whether a network leads to it. Never blocks for longer than a
     /// look.
     pub fn feed(&self, is_reached: bool) {
-        self.is_reached.store(is_reached, Ordering::Release);
+        self.feed_with(KeyMarks::new(is_reached));
+    }
+
+    /// Like [`Self::feed`], with all marks of the node's keys.
+    pub fn feed_with(&self, marks: KeyMarks) {
+        self.marks.store(marks.to_bits(), Ordering::Release);
         if let Some(term) = &*lock(&self.present) {
-            term.arbiter.is_reached(is_reached);
+            term.arbiter.set_marks(marks);
             term.arbiter.feed();
         }
     }
@@ -217,7 +222,7 @@ struct Work {
     report: Report,
     contention: Contention,
     present: Present,
-    is_reached: Arc<AtomicBool>,
+    marks: Arc<AtomicU8>,
     /// The log is being read on a thread of its own.
     looks: bool,
     orders: Sender<ContenderOrder>,
@@ -362,7 +367,7 @@ impl Work {
             Box::new(lun.reader())
         };
         // Only now: opening the disk may have taken seconds.
-        manner.is_reached = Some(self.is_reached.load(Ordering::Acquire));
+        manner.marks = Some(KeyMarks::from_bits(self.marks.load(Ordering::Acquire)));
         let arbiter = Arbiter::start_over(paths.collect(), Some(log), settings, manner)
             .map_err(|why: StartError| why.to_string())?;
         lun.accompany(arbiter.companion());

@@ -261,6 +261,26 @@ pub(super) fn of_node(event: &Event, node: &Node) -> Option<Happening> {
             "no network leads to this node: it gives the quorum disk to one that clients reach"
                 .into(),
         ),
+        Event::GivesWayToMajority { to } => {
+            let to = name(*to);
+            let text = format!(
+                "this node is cut off from most nodes: it gives the quorum disk to the side of {to}"
+            );
+            happening("gives-way", &[], text)
+        }
+        Event::GivesWayToWork { to } => {
+            let to = name(*to);
+            let text = format!(
+                "no node that this one reaches may run a group: it gives the quorum disk to the \
+                 side of {to}"
+            );
+            happening("gives-way", &[], text)
+        }
+        Event::GaveWayInVain => {
+            let text = "no other node took the quorum disk: this one has it again, and keeps it \
+                        for ten minutes. Check that the others reach the disk: qctl cluster check";
+            happening("gives-way", &[], text.into())
+        }
         Event::DiskIsOld => quorum_disk(
             "the cluster has gone to another quorum disk, as another node knows: this one gives its disk back, and ends what it runs"
                 .into(),

@@ -18,9 +18,17 @@
 //! * Who only stands in line waits after the note, for as long as it has to: a longer wait proves no less.
 //! * A machine that asks first stops before the take. It looks again and again until it is permitted to go on, and once more
 //!   after that. A permit ends with its challenge.
+//!
+//! Three rules let the better side of a partition win before its leases end. None shortens a wait.
+//! * A challenger with a majority peeks at the keys while it waits. If the owner has removed its
+//!   key it registers again at once, so the owner meets the majority's mark in each of its next rounds.
+//! * A challenger without a majority delays its take while another key has that mark, at most until
+//!   that key's own wait is over.
+//! * A challenger whose side may run nothing delays as long before it takes a parked disk. The owner
+//!   has removed all keys by then, so the key that it parked for may not be there.
 
 use super::super::guards::Guard;
-use super::super::{CommandId, Input, ParkedMark};
+use super::super::{CommandId, Input, KeyMarks, KeyParts, ParkedMark};
 use super::leave::After;
 use super::win::How;
 use super::{
@@ -35,6 +43,12 @@ const TAKES_MAX: u32 = 4;
 
 /// How often in a defend interval who waits looks for the parked mark: it costs a read, and shortens a hand-over.
 const MARK_LOOKS: u32 = 10;
+
+/// How often in a defend interval a challenger peeks at the keys, or checks whether it must still defer.
+const PEEKS: u32 = 4;
+
+/// An owner needs up to three rounds to be sure that it has lost its members.
+const QUICK_RETRIES: u32 = 4;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Challenge {
@@ -52,6 +66,9 @@ pub(super) struct Challenge {
     /// It could take the disk, and waits for a permit: when it looks again.
     ready_until: Option<Instant>,
     permitted: bool,
+    peeked_at: Instant,
+    /// Since when it has left the disk to better challengers.
+    defers_since: Option<Instant>,
     stage: Stage,
     takes: u32,
 }
@@ -64,6 +81,8 @@ enum Stage {
     /// Reading the parked mark, and waiting meanwhile.
     Mark,
     Waiting,
+    /// Reading the keys before the wait is over. The answer never leads to a take.
+    Peeking,
     Looking,
     Taking,
 }
@@ -85,6 +104,8 @@ impl Challenge {
             parked_at: None,
             ready_until: None,
             permitted: false,
+            peeked_at: registered_at,
+            defers_since: None,
             stage: Stage::Noting,
             takes: 0,
         }
@@ -95,7 +116,7 @@ impl Challenge {
             Stage::Aptpl => super::Stage::CheckingAptpl,
             Stage::Noting => super::Stage::Noting,
             Stage::Mark => super::Stage::ReadingMark,
-            Stage::Waiting => super::Stage::Waiting,
+            Stage::Waiting | Stage::Peeking => super::Stage::Waiting,
             Stage::Looking => super::Stage::Looking,
             Stage::Taking => super::Stage::Taking,
         }
@@ -118,13 +139,15 @@ impl Challenge {
             Stage::Mark => Some(self.look_at),
             Stage::Waiting if self.ready_until.is_some() => self.ready_until,
             Stage::Waiting => Some(self.mark_at.map_or(self.look_at, |at| at.min(self.look_at))),
-            Stage::Aptpl | Stage::Noting | Stage::Looking | Stage::Taking => None,
+            Stage::Aptpl | Stage::Noting | Stage::Peeking | Stage::Looking | Stage::Taking => None,
         }
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
         self.registered_at = normal(self.registered_at, now);
         self.look_at = normal(self.look_at, now);
+        self.peeked_at = normal(self.peeked_at, now);
+        self.defers_since = self.defers_since.map(|at| normal(at, now));
         self.mark_at = self.mark_at.map(|at| normal(at, now));
         self.ready_until = self.ready_until.map(|at| normal(at, now));
         // Only that it was read decides anything.
@@ -133,6 +156,46 @@ impl Challenge {
 }
 
 impl Persistent {
+    pub(crate) fn set_marks(&mut self, marks: KeyMarks) {
+        if marks.has_majority() && !self.serials.marks().has_majority() {
+            self.quick_retries = QUICK_RETRIES;
+            if let Phase::Resting { until } = &mut self.phase {
+                *until = (*until).min(self.dispatch.now);
+            }
+        }
+        self.serials.set_marks(marks);
+    }
+
+    fn may_retry_quickly(&self) -> bool {
+        self.quick_retries > 0 && self.serials.marks().has_majority()
+    }
+
+    /// When the next peek is due. A peek must be answered before the look, which it would delay.
+    pub(super) fn peek_at(&self) -> Option<Instant> {
+        let Phase::Challenge(challenge) = &self.phase else {
+            return None;
+        };
+        let times = &self.dispatch.config.times;
+        let at = (challenge.peeked_at + times.defend_interval / PEEKS).max(self.dispatch.now);
+        let waits = challenge.stage == Stage::Waiting && challenge.ready_until.is_none();
+        let is_in_time = at + times.command_bound <= challenge.look_at;
+        let is_useful = challenge.noted.is_some() && self.may_retry_quickly();
+        (waits && is_in_time && is_useful).then_some(at)
+    }
+
+    /// Whether the last state has another challenger's key with the majority's mark.
+    fn is_outnumbered(&self) -> bool {
+        let (true, Some(state)) = (self.serials.marks().defers_to_majority(), &self.seen) else {
+            return false;
+        };
+        let holder = state.reservation.and_then(|held| held.key);
+        let mut keys = state.registrations.iter().map(|one| one.key);
+        keys.any(|key| {
+            let is_rival = Some(key) != holder && matches!(self.owner_of(key), KeyOwner::Peer(_));
+            is_rival && KeyParts::decode(key).is_some_and(|parts| parts.marks().has_majority())
+        })
+    }
+
     /// All paths are registered.
     pub(super) fn challenge(&mut self, mut challenge: Challenge) {
         let check = self.demands_aptpl(Guard::AptplReadBack);
@@ -179,11 +242,24 @@ impl Persistent {
             ..
         } = *challenge;
         let noting = challenge.stage == Stage::Noting;
+        let peeking = challenge.stage == Stage::Peeking;
         if self.key_is_shared(state, key) {
             self.refuse(Refused::DuplicateNode { key });
             return;
         }
         let held = state.reservation;
+        if !noting && held != noted {
+            // Each new key would cost the winner another sweep and barrier.
+            self.quick_retries = 0;
+        }
+        if peeking {
+            if !state.has_key(key) {
+                self.lost_to_defender(noted, held, registered_at);
+            } else if let Phase::Challenge(challenge) = &mut self.phase {
+                challenge.stage = Stage::Waiting;
+            }
+            return;
+        }
         let holds = held.is_some_and(|held| held.key == Some(key));
         let waits = noting && !self.has_earned(key) && !self.dispatch.config.policy.others_are_down;
         // Others that contend are without their owner, which this node was: it had better be that again at once.
@@ -328,7 +404,11 @@ impl Persistent {
         match &mut self.phase {
             // A read that is under way may have begun before the mark was there: another follows it.
             Phase::Challenge(challenge)
-                if has_log && matches!(challenge.stage, Stage::Mark | Stage::Waiting) =>
+                if has_log
+                    && matches!(
+                        challenge.stage,
+                        Stage::Mark | Stage::Waiting | Stage::Peeking
+                    ) =>
             {
                 challenge.mark_at = challenge.noted.is_some().then_some(now);
             }
@@ -348,6 +428,7 @@ impl Persistent {
     pub(super) fn look_when_due(&mut self) {
         let full_wait = self.dispatch.stands(Guard::FullWait);
         let in_line = self.in_line;
+        let peek_due = self.peek_at().is_some_and(|at| self.dispatch.now >= at);
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
@@ -363,6 +444,9 @@ impl Persistent {
         if waits && (due || !full_wait) {
             challenge.stage = Stage::Looking;
             self.read_state();
+        } else if peek_due {
+            (challenge.stage, challenge.peeked_at) = (Stage::Peeking, self.dispatch.now);
+            self.read_state();
         } else if challenge.stage == Stage::Waiting && mark_due {
             self.read_mark();
         }
@@ -372,9 +456,20 @@ impl Persistent {
     fn take(&mut self) {
         let kind = self.wanted_kind();
         let abort = self.uses_abort();
+        let is_idle = self.serials.marks().defers_to_work();
+        let defers = self.is_outnumbered() || is_idle && self.noted_has_parked();
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
+        if defers {
+            let (now, times) = (self.dispatch.now, &self.dispatch.config.times);
+            let since = *challenge.defers_since.get_or_insert(now);
+            if now < since + times.challenge_wait + times.defend_interval {
+                challenge.stage = Stage::Waiting;
+                challenge.ready_until = Some(now + times.defend_interval / PEEKS);
+                return;
+            }
+        }
         if self.asks_first && !challenge.permitted {
             challenge.stage = Stage::Waiting;
             let again = self.dispatch.config.times.defend_interval / 2;
@@ -469,14 +564,18 @@ impl Persistent {
             }
             // It removed the key before it parked: it defends no more, and there is nothing to wait for.
             Some(_) | None if self.noted_has_parked() && held == noted => {
-                self.register_for_the_parked(held);
+                self.register_again(held);
+            }
+            None if defender.is_some() && self.may_retry_quickly() => {
+                self.quick_retries -= 1;
+                self.register_again(held);
             }
             Some(_) | None => self.lost(held, Some(registered_at)),
         }
     }
 
-    /// Nobody defends: who waits registers again at once, and out of its turn.
-    fn register_for_the_parked(&mut self, held: Option<Reservation>) {
+    /// A waiting contender registers again at once, out of its turn.
+    fn register_again(&mut self, held: Option<Reservation>) {
         let now = self.dispatch.now;
         if !self.dispatch.config.policy.wait {
             self.lost_until(held, now);

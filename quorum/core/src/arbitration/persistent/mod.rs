@@ -103,6 +103,8 @@ pub(crate) struct Persistent {
     in_line: bool,
     /// It takes nothing without a permit.
     asks_first: bool,
+    /// How often it may still register again at once when the owner has removed its key.
+    quick_retries: u32,
     /// When foreign registrations were removed; the last three.
     foreign_removed: VecDeque<Instant>,
     /// When a path came last, if one ever did.
@@ -156,6 +158,7 @@ impl Persistent {
             leave_asked: false,
             in_line: false,
             asks_first: false,
+            quick_retries: 0,
             foreign_removed: VecDeque::new(),
             path_came_at: None,
         }
@@ -229,7 +232,10 @@ impl Persistent {
                 .as_ref()
                 .map(|tenure| tenure.end(&self.dispatch)),
             Phase::Challenge(_) if self.in_line => None,
-            Phase::Challenge(challenge) => challenge.next_deadline(),
+            Phase::Challenge(challenge) => {
+                let deadlines = [challenge.next_deadline(), self.peek_at()];
+                deadlines.into_iter().flatten().min()
+            }
             Phase::Win(win) => win.retake().map(|tenure| tenure.end(&self.dispatch)),
             Phase::Owning(owning) => Some(owning.tenure.next_deadline(&self.dispatch)),
             Phase::Resting { until } => Some(*until),

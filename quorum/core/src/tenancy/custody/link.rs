@@ -129,9 +129,13 @@ impl<'a> Link<'a> {
         ticket
     }
 
-    /// The key of another node that this event reports as removed.
+    /// The key of another node of this cluster that this event reports as removed.
     pub(super) fn challenger(&self, event: &Event) -> Option<KeyParts> {
-        let Event::Removed { registration, .. } = event else {
+        let Event::Removed {
+            registration,
+            foreign: false,
+        } = event
+        else {
             return None;
         };
         KeyParts::decode(registration.key).filter(|parts| parts.node != self.node.number())

@@ -227,6 +227,7 @@ impl Single {
             News::Event(event) => {
                 if let Some(key) = link.challenger(&event) {
                     link.node.challenged(link.now, key.is_reached());
+                    link.node.compare_sides(link.now, key);
                 }
                 link.report(Report::Event(event));
             }

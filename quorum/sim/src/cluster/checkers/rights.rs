@@ -6,6 +6,7 @@ use crate::cluster::first::{fingerprint, node_name};
 use quorum_core::Instant;
 use quorum_core::database::{Effect, Transaction, Value, What};
 use quorum_core::ids::{DiskSince, Life, NodeNumber};
+use quorum_core::level::plain_fingerprint;
 use quorum_core::membership::{Body, Datagram, Says};
 use quorum_core::tenancy::custody::OWNER;
 use std::time::Duration;
@@ -14,6 +15,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Silence {
     heard_at: Instant,
+    /// The silence counts from here.
+    since: Instant,
     /// The owner that was heard.
     from: u8,
     /// So long it has stood still since.
@@ -25,8 +28,15 @@ pub(crate) struct Silence {
 impl Silence {
     /// A datagram has come. Is it the word of an owner with a young proof?
     /// A grant that a former life of this node has asked for is nobody's, and whoever lacks a change of the quorum disk that this node
-    /// knows owns nothing.
-    pub(crate) fn hear(&mut self, now: Instant, datagram: &Datagram, old: Duration, life: Life) {
+    /// knows owns nothing. With `needs_grants`, as from protocol level 2 on, a heartbeat does not end the silence.
+    pub(crate) fn hear(
+        &mut self,
+        now: Instant,
+        datagram: &Datagram,
+        old: Duration,
+        life: Life,
+        needs_grants: bool,
+    ) {
         self.knows(datagram.disk_since.unwrap_or_default());
         if datagram
             .disk_since
@@ -42,8 +52,12 @@ impl Silence {
             Body::Grant(grant) if grant.answers.life == life => grant.proof,
             _ => None,
         };
-        if proof.is_some_and(|age| age.span() <= old) {
-            (self.heard_at, self.stood) = (now, Duration::ZERO);
+        if proof.is_none_or(|age| age.span() > old) {
+            return;
+        }
+        self.heard_at = now;
+        if !needs_grants || matches!(datagram.body, Body::Grant(_)) {
+            (self.since, self.stood) = (now, Duration::ZERO);
             self.from = datagram.from.0;
         }
     }
@@ -56,6 +70,7 @@ impl Silence {
     /// The node itself has taken the disk: it misses nobody from before that.
     pub(crate) const fn own(&mut self, now: Instant) {
         (self.heard_at, self.stood, self.from) = (now, Duration::ZERO, 0);
+        self.since = now;
     }
 
     /// The node has stood still for so long, of which it counts this much at the most.
@@ -70,7 +85,7 @@ pub(super) fn is_suspicion_due(world: &mut World, number: u8, owner: u8) -> Opti
     if silence.from != owner {
         return None;
     }
-    let listened = world.now.saturating_since(silence.heard_at);
+    let listened = world.now.saturating_since(silence.since);
     let listened = listened.saturating_sub(silence.stood);
     let times = &world.times;
     // Of the time in which it stood still a little counts, and its clock may be wrong.
@@ -123,10 +138,13 @@ pub(super) fn may_order(world: &World, transaction: &Transaction) -> Option<Stri
     let orders = matches!(transaction.what, What::Change(_) | What::Refusal(_));
     let database = &world.truth.database;
     // Its number may be that of another machine by now, and who was evicted has no key there.
-    let own = Value::Text(fingerprint(owner));
+    let own = fingerprint(owner);
     let is_other = |name: &str| {
         let of = |what: &str| database.get(&format!("nodes/{name}/{what}"));
-        of("number") == Some(&Value::Number(owner.into())) && of("fingerprint") != Some(&own)
+        let stored = of("fingerprint")
+            .and_then(Value::text)
+            .map(plain_fingerprint);
+        of("number") == Some(&Value::Number(owner.into())) && stored != Some(&own)
     };
     let is_other = orders && database.names_below("nodes").any(is_other);
     is_other.then(|| format!("{owner} gives orders, and is no node any more"))

@@ -10,6 +10,7 @@ use crate::cluster::world::Fault;
 use crate::rng::Rng;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{NewResource, Setting, Verb};
+use quorum_core::level::Level;
 use quorum_core::migration::{GUEST, group_of_side};
 use quorum_core::node::Guards;
 use quorum_core::resource::News;
@@ -163,14 +164,14 @@ impl World {
         tells: bool,
     ) -> Self {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
-        let mut world = Self::new(
-            Mode::Persistent,
-            times,
-            &[Clock::default(); 3],
-            3,
-            &[],
-            seed,
-        );
+        // Migrations are played at the oldest protocol level and at the newest.
+        let level = if seed % 2 == 1 {
+            Level::ONE
+        } else {
+            Level::NEWEST
+        };
+        let log = crate::cluster::first::database(3, &[], level);
+        let mut world = Self::with_log(Mode::Persistent, times, &[Clock::default(); 3], log, seed);
         (world.guards, world.guests.is_there) = (guards, true);
         world.timeline = tells.then(Vec::new);
         (1..=3).for_each(|number| world.start_again(number));

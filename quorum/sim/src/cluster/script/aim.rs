@@ -39,6 +39,8 @@ impl Script {
         let on = || on.map_or_else(|| super::asks_on(world), Ok);
         match name {
             "slow" => world.network.slow(place(0)?, place(1)?, span(2)?),
+            "drops" => world.network.drop_datagrams(place(0)?, place(1)?),
+            "loss" => world.network.chances.loss = count(0)?,
             "promises-alone" => {
                 world.promises_alone.insert((place(0)?, place(1)?));
             }

@@ -4,6 +4,7 @@
 //! cluster a b c [out=N] [profile=P]     nodes, of which the first owns the disk; N machines that belong to no cluster yet
 //!     [clocks=fast/slow/right]          and how their clocks run
 //!     [log=large+fragile]               a log for the largest database; one of which any writes may be lost
+//!     [level=N]                         its protocol level, if not the newest
 //! group G [SETTING=V]…   qctl NOUN VERB …     somebody asks on the first node that is up, and waits for the answer
 //! invite           the first machine outside becomes a node
 //! run [D]          so long, or until nothing has happened for some time: what the cluster has written by itself
@@ -21,6 +22,7 @@
 //! silent [N…] [at=DISK]   no disk, or not that one, answers these, or anybody;   answers   all do again
 //! set DISK… [spare=DISK]…   somebody wants these quorum disks;   wipe DISK   it loses its reservations, and has an empty log
 //! gathers N        waits until N has the disks, and has not begun its epoch
+//! parks N          waits until the owner N has given the disk away
 //! abstains N [M]   N gives its disks up, for a recovery that M or N itself asks for
 //! reset   power-loss   lose K           what becomes of the disk; it loses the last K writes, and its owner dies
 //! breaks G N WHY   hangs G N   mends G N      G fails there; leaves something behind when it stops there; does neither any more
@@ -35,6 +37,8 @@
 //! busy D EVERY     for so long somebody writes a value so often
 //! slow N M D       what N sends to M takes so much longer;   writes D   so does each write of the log
 //! reads D          a new holder needs so much longer to read a log
+//! drops N M        no heartbeat of N reaches M, but connections work
+//! loss N           so many packets in a thousand are lost
 //! promises-alone N M    of what N sends to M only promises arrive, and what goes over the connection
 //! terms N COUNT    so many times the service of N ends and starts again, and takes the disk that it knows, without a network
 //! monitors N D     the monitors of N take so long for each order
@@ -59,6 +63,7 @@ use goldenscript::{Command, Context};
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::database::{Database, What};
+use quorum_core::level::Level;
 use quorum_core::node::{Answer, Guards, Interface, Node};
 use quorum_core::placement::{Seen, avoided};
 use quorum_core::times::{ClusterTimes, Profile};
@@ -214,6 +219,12 @@ impl Script {
                     if world.now >= end {
                         return Err("it does not get the disks".into());
                     }
+                    world.run(Duration::from_millis(1));
+                }
+            }
+            "parks" => {
+                let (node, end) = (place(0)?, world.now + PATIENCE);
+                while world.owner() == Some(node) && world.now < end && !world.is_broken() {
                     world.run(Duration::from_millis(1));
                 }
             }
@@ -387,7 +398,10 @@ fn begin(words: &Words, guards: Guards) -> Result<World, String> {
             };
         }
     }
-    let mut world = World::new(Mode::Persistent, times, &clocks, nodes, &[], 1);
+    let level = setting("level").map(|text| text.parse().map_err(|_| "level=N"));
+    let level = level.transpose()?.map_or(Level::NEWEST, Level::new);
+    let log = super::first::database(nodes, &[], level);
+    let mut world = World::with_log(Mode::Persistent, times, &clocks, log, 1);
     if let Some(log) = setting("log") {
         let large = log.split('+').any(|word| word == "large");
         let fragile = log.split('+').any(|word| word == "fragile");

@@ -154,10 +154,17 @@ impl Service {
                     let left = self.disks.slots.remove(&slot);
                     left.into_iter().for_each(|one| one.contender.leave());
                 }
-                Output::Arbiter(slot, order) => self.at(slot, |one| one.contender.order(order)),
                 Output::Claim(slot, claim) => self.at(slot, |one| {
                     one.claim(*claim, self.node.copy().database().clone());
                 }),
+                Output::Arbiter(slot, order) => {
+                    // The order may start an arbiter, whose first key needs the present marks.
+                    let marks = self.node.key_marks(now());
+                    self.at(slot, |one| {
+                        one.contender.feed_with(marks);
+                        one.contender.order(order);
+                    });
+                }
                 Output::Log(slot, job) => self.at(slot, |one| one.writer.perform(job)),
                 Output::Look(slot) => self.at(slot, |one| {
                     one.contender.look_with(self.node.copy().database().clone());
@@ -215,10 +222,10 @@ impl Service {
 
     /// The node lives, so its disks are defended; and whatever that has proved is news.
     pub(super) fn look_at_disk(&mut self) {
-        let is_reached = self.node.is_reached(now());
+        let marks = self.node.key_marks(now());
         let Disks { custody, slots, .. } = &mut self.disks;
         for (slot, one) in slots {
-            one.contender.feed(is_reached);
+            one.contender.feed_with(marks);
             if let Some(round) = one.new_proof() {
                 custody.hear(&mut self.node, clock(), *slot, News::Proved(round));
             }

@@ -52,6 +52,9 @@ impl Service {
                 if let Some(first) = self.node.first_to_leave(clock(), node) {
                     return Some(format!("{first} to leave {node}"));
                 }
+                if let Some(order) = &self.node.views().cluster.hand_over {
+                    return Some(format!("the quorum disk to go to {}", order.to));
+                }
                 // What ends at once elsewhere comes back. Whoever reboots the node before that has ended it for good.
                 let home = |group: &&Group| group.wanted && group.back.as_deref() == Some(node);
                 let mut groups = self.node.views().groups.values();

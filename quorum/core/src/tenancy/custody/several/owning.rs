@@ -4,13 +4,13 @@
 //! same disks again a moment later.
 
 use super::super::guards::Guard;
-use super::super::io::{Ended, LogJob, Report};
+use super::super::io::{Ended, Hold, LogJob, Report};
 use super::super::link::{Link, Wish};
 use super::Several;
 use super::choice::{agreed, decides};
 use super::disk::{Disk, Log, Stand};
 use crate::Instant;
-use crate::arbitration::Event;
+use crate::arbitration::{Event, KeyParts};
 use crate::membership::DiskNews;
 use crate::views::DiskSet;
 
@@ -183,21 +183,30 @@ impl Several {
         }
     }
 
-    /// An owner that no network leads to gives way only to a node that could take a majority.
+    /// An owner gives way only to a node that could take a majority of the disks.
     pub(super) fn is_challenged(&mut self, link: &mut Link<'_>, index: usize, event: &Event) {
-        let Some(key) = link.challenger(event).filter(|key| key.is_reached()) else {
+        let is_marked = |key: &KeyParts| key.is_reached() || key.marks().has_majority();
+        let Some(key) = link.challenger(event).filter(is_marked) else {
             return;
         };
-        let now = link.at();
+        let (now, times) = (link.at(), link.times());
         self.disks[index].challenged = Some((key.node, now));
-        let lately = link.times().challenge_wait * 2;
+        let Some(term) = &self.term else { return };
         let has_met = |wwid: &str| {
             let met = self.disk(wwid).and_then(|disk| disk.challenged);
-            met.is_some_and(|(node, at)| node == key.node && now < at + lately)
+            met.is_some_and(|(node, at)| node == key.node && now < at + times.challenge_wait * 2)
         };
-        let voters = self.term.as_ref().map(|term| &term.voters);
-        if voters.is_some_and(|voters| decides(link, voters, has_met)) {
-            link.node.challenged(link.now, true);
+        if decides(link, &term.voters, has_met) {
+            link.node.challenged(link.now, key.is_reached());
+        }
+        // The owner cannot read the keys on a disk that the other side hosts.
+        let may_have = |wwid: &str| {
+            let hold = self.disk(wwid).and_then(Disk::hold);
+            let is_late = |hold: &Hold| now > hold.proof + times.defend_interval + times.lateness;
+            has_met(wwid) || hold.is_none_or(is_late)
+        };
+        if decides(link, &term.voters, may_have) {
+            link.node.compare_sides(link.now, key);
         }
     }
 }

@@ -1,0 +1,61 @@
+//! The sides of a partition, as this node sees them.
+//!
+//! A challenger's side is the nodes that answer it and get no grants either. An owner's side is its
+//! members. Both need packets to pass in both directions: if being heard were enough, two nodes on
+//! one-way links could each count a majority, and the disk would pass back and forth.
+//!
+//! These rules need protocol level 2, and reservation keys to carry the result, which SCSI-2 lacks.
+
+use super::{Membership, NodeStanding, Says};
+use crate::ids::{Mode, NodeNumber};
+
+impl Membership {
+    /// Turns the rules for partitions on, if the cluster has the level for them.
+    pub(crate) fn use_sides(&mut self, has_level: bool) {
+        self.uses_sides = has_level && self.times.mode == Mode::Persistent;
+    }
+
+    pub(crate) const fn uses_sides(&self) -> bool {
+        self.uses_sides
+    }
+
+    /// The nodes on this node's side, including itself.
+    pub(crate) fn side(&self) -> impl Iterator<Item = NodeNumber> {
+        let others = self.peers.keys().copied();
+        let others = others.filter(|node| self.is_counted(*node) && self.is_on_this_side(*node));
+        [self.me].into_iter().chain(others)
+    }
+
+    /// Whether this node's side has more than half of all nodes.
+    pub(crate) fn has_majority(&self) -> bool {
+        let all = self.nodes.keys().filter(|node| self.is_counted(**node));
+        self.uses_sides && self.side().count() * 2 > all.count()
+    }
+
+    fn is_counted(&self, node: NodeNumber) -> bool {
+        self.nodes.get(&node) != Some(&NodeStanding::Expelled)
+    }
+
+    fn is_on_this_side(&self, node: NodeNumber) -> bool {
+        if self.ownership().is_none() {
+            return self.lacks_an_owner_too(node);
+        }
+        // A lost member counts for one more defence round, so that a few dropped packets do not
+        // cost the owner its disk.
+        let grace = self.times.arbitration.defend_interval;
+        let member_at = self.peers.get(&node).and_then(|peer| peer.member_at);
+        member_at.is_some_and(|at| self.listener.heed().since(at) <= grace)
+    }
+
+    /// Whether this peer answers, and has no owner or has missed its owner's last grant.
+    pub(super) fn lacks_an_owner_too(&self, node: NodeNumber) -> bool {
+        let lacks = self.peers.get(&node).is_some_and(|peer| {
+            let lacks = match peer.says {
+                Says::Seeks | Says::Waits | Says::Parked | Says::GaveWay | Says::Overdue(_) => true,
+                Says::Follows(_) | Says::Owns(_) | Says::Leaves => false,
+            };
+            peer.heard && lacks
+        });
+        lacks && self.acknowledges(node)
+    }
+}
