@@ -309,3 +309,61 @@ fn is_cleared(after: &Condition, disk: &str) -> Result<(), Failure> {
     };
     Err(change::reads_otherwise(&what, disk))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::session::sessions;
+    use scsi::disk::{Usage, UsageKind};
+    use scsi::reservation::{NexusId, ReservationType};
+    use scsi::wire::transport_id::TransportId;
+
+    /// Prepares `clear --unregistered` on the holder, after `alter` has changed the session.
+    fn prepared(name: &str, alter: impl FnOnce(&mut Session)) -> Prepared {
+        let directory = sessions::directory(name);
+        let mut session = sessions::multipath(&directory, &["a"]);
+        let (key, kind) = (Key::new(0xa).unwrap(), ReservationType::WriteExclusive);
+        session.perform(0, &temporary_key::register(None, Some(key), false));
+        session.perform(0, &Verb::Reserve { key, kind });
+        alter(&mut session);
+        let reading = session.read().ok().unwrap();
+        assert!(reading.state.is_held_by(key));
+        let command = <Args as clap::Args>::augment_args(clap::Command::new("clear"));
+        let matches = command.get_matches_from(["clear", "--unregistered"]);
+        let args = <Args as clap::FromArgMatches>::from_arg_matches(&matches).unwrap();
+        let prepared = args.prepare(&mut session, &reading).ok().unwrap();
+        std::fs::remove_dir_all(directory).unwrap();
+        prepared
+    }
+
+    #[test]
+    fn a_disk_in_use_is_refused() {
+        let prepared = prepared("clear-in-use", |session| {
+            session.disk.usages.push(Usage {
+                node: "/dev/sdb".to_owned(),
+                kind: UsageKind::Swap,
+            });
+        });
+        assert_eq!(
+            prepared.refusals,
+            ["this disk is in use on this host: /dev/sdb is swapped to"]
+        );
+    }
+
+    #[test]
+    fn a_path_that_does_not_know_its_isid_registers_a_temporary_key() {
+        let prepared = prepared("clear-after-reboot", |session| {
+            let Some(NexusId::Scsi {
+                initiator: TransportId::Iscsi { isid, .. },
+                ..
+            }) = &mut session.disk.paths[0].nexus
+            else {
+                panic!("an emulated disk has an iSCSI nexus");
+            };
+            *isid = None;
+        });
+        assert!(prepared.refusals.is_empty());
+        let first = &prepared.change.steps[0].verb;
+        assert!(matches!(first, Verb::Register { existing: None, .. }));
+    }
+}
