@@ -128,10 +128,8 @@ fn a_failed_group_is_posted_once_to_the_url_in_a_file() {
     assert_eq!([&next()["kind"], &next()["kind"]], ["test", "test"]);
 
     // The owner gives this one up, which every node has in its journal.
-    assert_eq!(
-        world.typed("b", "group create web -- sh -c 'exit 69'").code,
-        36
-    );
+    let created = world.typed("b", "group create web -- sh -c 'exit 69'");
+    created.created_a_failing_group();
     let failed = next();
     assert_eq!(
         (&failed["kind"], &failed["of"]),

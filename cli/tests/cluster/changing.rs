@@ -109,7 +109,8 @@ fn what_had_failed_and_is_removed_leaves_the_rest_as_it_is() {
     let world = World::cluster(&["a"]);
     world.create_witness("a", "web").done();
     let add = ["resource", "add", "web.bad", "command"];
-    let add = [&add[..], &["command=sh -c 'exit 69'"]].concat();
+    // With `notify` it is never online, however slowly the shell starts.
+    let add = [&add[..], &["command=sh -c 'exit 69'", "notify=yes"]].concat();
     assert_eq!(world.run("a", &add).code, 36);
     let instance = world.runs_on("web");
     let removed = world.run("a", &["resource", "remove", "web.bad"]).done();

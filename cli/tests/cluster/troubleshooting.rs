@@ -15,7 +15,7 @@ fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {
     let create = [
         "group", "create", "web", "--only", "b", "--", "sh", "-c", script,
     ];
-    assert_eq!(world.run("a", &create).code, 36);
+    world.run("a", &create).created_a_failing_group();
     let output = until("the output", || {
         world.typed("a", "status").document.get("output").cloned()
     });

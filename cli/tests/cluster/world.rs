@@ -98,6 +98,13 @@ impl Said {
         self.document
     }
 
+    /// The group was created with a command that exits at once. `group create` sees that failure
+    /// only if it is reported within 300 ms of the start, so the caller has to wait for it.
+    #[track_caller]
+    pub(crate) fn created_a_failing_group(&self) {
+        assert!([0, 36].contains(&self.code), "{:#}", self.document);
+    }
+
     /// Refused with this code, a message with these words, and a next step.
     #[track_caller]
     pub(crate) fn refused(&self, code: i32, words: &str) {
