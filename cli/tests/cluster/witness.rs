@@ -111,11 +111,12 @@ fn an_eviction_moves_the_decision_first_and_a_dry_run_does_not() {
     settles_on(&world, "a", &["a"]);
     world.run("b", &["node", "pause", "a", "--dry-run"]).done();
     assert_eq!(hosted(&world, "b")["decides_alone"], "a");
-    // So b becomes the owner, and the disk of a decides again.
-    world.run("a", &["node", "leave"]).done();
-    world.run("a", &["cluster", "start"]).done();
+    // So b becomes the owner, and the disk of a decides again. While a is paused, b has no
+    // successor and stays the owner.
+    world.run("b", &["node", "pause", "a"]).done();
     settles_on(&world, "b", &["b"]);
     world.run("b", &["node", "pause", "b"]).done();
+    world.run("b", &["node", "resume", "a"]).done();
     settles_on(&world, "b", &["a"]);
     world.run("b", &["node", "resume", "b"]).done();
     world.run("b", &["node", "evict", "a", "--yes"]).done();

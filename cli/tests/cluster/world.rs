@@ -89,6 +89,9 @@ impl Said {
     /// The document of a command that has done what it was to do.
     #[track_caller]
     pub(crate) fn done(self) -> Value {
+        // A busy machine can delay a command, but it cannot explain a refusal.
+        let is_refused = [1, 105, 107].contains(&self.code);
+        assert!(!is_refused, "refused: {:#}", self.document);
         assert!(
             self.code == 0,
             "{NO_PROGRESS}: exit code {}: {:#}",
