@@ -4,8 +4,8 @@
 //! file stays, so there is no race about its name.
 //!
 //! Invariants:
-//! * the lock belongs to the open file, not to a process: it is free when the last descriptor of it is
-//!   closed, however its owners end, and never before (it is not unlocked, only closed);
+//! * the lock belongs to the open file, not to a process: once a descriptor has been handed out, it is
+//!   free when the last descriptor of it is closed, however its owners end, and never before;
 //! * a descriptor is closed on exec, unless whoever was given one with [`NexusLock::descriptor`] says not.
 
 use super::names::file_name;
@@ -14,6 +14,7 @@ use std::io::{self, Read, Seek, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Why the nexus is not ours to arbitrate with.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +45,17 @@ fn pid_text(pid: Option<u32>) -> String {
 #[derive(Debug)]
 pub(super) struct NexusLock {
     file: File,
+    is_handed_out: AtomicBool,
+}
+
+impl Drop for NexusLock {
+    /// A child that another thread has forked holds a copy of the descriptor until its exec. Closing
+    /// alone would leave the nexus locked against this process's next arbiter for that long.
+    fn drop(&mut self) {
+        if !*self.is_handed_out.get_mut() {
+            let _closing_follows = self.file.unlock();
+        }
+    }
 }
 
 impl NexusLock {
@@ -69,7 +81,11 @@ impl NexusLock {
         match file.try_lock() {
             Ok(()) => {
                 write_pid(&mut file).map_err(failed)?;
-                Ok(Self { file })
+                let is_handed_out = AtomicBool::new(false);
+                Ok(Self {
+                    file,
+                    is_handed_out,
+                })
             }
             Err(TryLockError::WouldBlock) => Err(LockError::Taken {
                 pid: read_pid(&mut file),
@@ -84,6 +100,7 @@ impl NexusLock {
     /// # Errors
     /// When there is no descriptor to be had.
     pub(super) fn descriptor(&self) -> io::Result<OwnedFd> {
+        self.is_handed_out.store(true, Ordering::Relaxed);
         self.file.try_clone().map(OwnedFd::from)
     }
 }
@@ -116,6 +133,15 @@ mod tests {
         };
         assert_eq!(*pid, Some(std::process::id()));
         drop(first);
+        NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+    }
+
+    #[test]
+    fn a_descriptor_that_a_fork_has_copied_does_not_keep_the_lock() {
+        let dir = TestDir::new("forked");
+        let lock = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        let _in_a_child_before_exec = lock.file.try_clone().unwrap();
+        drop(lock);
         NexusLock::take(dir.path(), "naa.1", "a").unwrap();
     }
 
