@@ -117,6 +117,8 @@ fn what_stood_still_runs_no_more_when_its_address_cannot_come_back() {
             (!there).then_some(())
         });
         assert_eq!(written(), before, "old code ran");
+        // Otherwise the failure could be recorded after the start that is to clear it.
+        world.hears("a", "web has failed");
 
         shell("ip address delete 10.9.0.50/24 dev wire");
         run(&["group", "start", "web"]).done();
