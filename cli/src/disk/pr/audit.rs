@@ -104,7 +104,7 @@ pub(super) fn findings(session: &Session, reading: &Reading) -> Vec<Finding> {
                 wanted: key,
             }),
             None if reading.covering(path).next().is_none() => {
-                findings.push(Finding::PathUnregistered { path })
+                findings.push(Finding::PathUnregistered { path });
             }
             Some(_) | None => {}
         }
