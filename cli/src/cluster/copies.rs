@@ -62,6 +62,7 @@ impl GroupCopies {
             let heading = if line == 0 { "COPIES" } else { "" };
             let (mark, style) = match copy.state.as_str() {
                 "current" => (" ", GOOD),
+                "catching-up" if copy.asynchronous => (" ", GOOD),
                 "catching-up" => (" ", WARN),
                 _ => ("!", BAD),
             };
@@ -71,6 +72,16 @@ impl GroupCopies {
                 "{heading:<8}{mark} {group:<groups$} on {node:<nodes$}  "
             )?;
             writeln!(page, "{style}{}{style:#}", words(copy))?;
+            let faults = copy
+                .faults
+                .iter()
+                .filter(|fault| copy.why.as_ref() != Some(fault));
+            let faults = faults.map(|text| ("!", BAD, text));
+            for (mark, style, text) in
+                faults.chain(copy.warnings.iter().map(|text| (" ", WARN, text)))
+            {
+                writeln!(page, "{:<8}{mark}   {style}{text}{style:#}", "")?;
+            }
         }
         Ok(())
     }
@@ -95,14 +106,25 @@ impl GroupCopies {
 /// How a copy is, in a few words.
 fn words(copy: &DataCopy) -> String {
     let mut text = match (copy.state.as_str(), copy.stale_ms) {
+        ("catching-up", _) if copy.asynchronous && copy.lag_bytes.is_some() => {
+            "asynchronous".to_owned()
+        }
         ("catching-up", _) => "catching up".to_owned(),
         ("stale", Some(ms)) => format!("stale for {}", span(ms)),
-        ("stale", None) => "never current".to_owned(),
+        ("stale", None) => "not current".to_owned(),
         (state, _) => state.to_owned(),
     };
     if copy.primary {
         text += ", primary";
     }
+    text.extend(
+        copy.timeline
+            .map(|timeline| format!(", timeline {timeline}")),
+    );
+    text.extend(
+        copy.lag_bytes
+            .map(|bytes| format!(", {} kB behind", bytes.div_ceil(1000))),
+    );
     if let Some(percent) = copy.percent.filter(|_| copy.state == "catching-up") {
         text += &format!(", {percent} %");
         text.extend(copy.left_ms.map(|ms| format!(", about {} left", span(ms))));
@@ -122,7 +144,9 @@ pub(super) fn watch_first(
     let began = Instant::now();
     loop {
         let GroupCopies(mut copies) = GroupCopies::named(host, &[group]);
-        copies.retain(|copy| copy.state != "current");
+        copies.retain(|copy| {
+            copy.state != "current" && !(copy.asynchronous && copy.lag_bytes.is_some())
+        });
         let line = |copy: &DataCopy| match (copy.state.as_str(), copy.stale_ms) {
             ("stale", None)
                 if copy.percent.is_none()

@@ -3,7 +3,7 @@
 use super::host::Host;
 use crate::metrics::{Page, as_f64};
 use quorum::service::node::Metrics;
-use quorum::service::requests::GetMetrics;
+use quorum::service::requests::{DataCopy, GetMetrics};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -71,7 +71,43 @@ fn text(metrics: Option<&Metrics>) -> String {
         "The groups of the cluster.",
         &metrics.groups,
     );
+    of_copies(&mut page, &metrics.copies);
     page.into_text()
+}
+
+fn of_copies(page: &mut Page, copies: &[DataCopy]) {
+    let labels = copies.iter();
+    let labels: Vec<_> = labels
+        .map(|one| [("group", &*one.group), ("node", &*one.node)])
+        .collect();
+    let mut gauge = |name, help, of: fn(&DataCopy) -> Option<u64>| {
+        let all = labels.iter().zip(copies);
+        let samples = all.filter_map(|(labels, copy)| Some((labels.as_slice(), as_f64(of(copy)?))));
+        let samples: Vec<_> = samples.collect();
+        if !samples.is_empty() {
+            page.gauge(name, help, &samples);
+        }
+    };
+    gauge(
+        "qctl_copy_current",
+        "1 while this copy of a replicated group is current.",
+        |copy| Some((copy.state == "current").into()),
+    );
+    gauge(
+        "qctl_copy_primary",
+        "1 while this copy takes the writes.",
+        |copy| Some(copy.primary.into()),
+    );
+    gauge(
+        "qctl_copy_lag_bytes",
+        "How much of its primary's log a connected standby has yet to replay.",
+        |copy| copy.lag_bytes,
+    );
+    gauge(
+        "qctl_copy_timeline",
+        "The timeline of a PostgreSQL copy.",
+        |copy| copy.timeline.map(u64::from),
+    );
 }
 
 fn counted(page: &mut Page, name: &str, help: &str, by_state: &BTreeMap<String, u64>) {

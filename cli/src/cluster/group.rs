@@ -9,8 +9,8 @@ use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Report;
 use quorum::service::requests::{
-    CreateGroup, DeleteGroup, HoldGroup, MoveGroup, ReleaseGroup, RestartGroup, SetGroup, Settings,
-    StartGroup, StartGroupFrom, StopGroup, UnholdGroup,
+    CreateGroup, DeleteGroup, HoldGroup, MoveGroup, RefillCopy, ReleaseGroup, RestartGroup,
+    RestoreGroup, SetGroup, Settings, StartGroup, StartGroupFrom, StopGroup, UnholdGroup,
 };
 use quorum_core::views::{By, fields_of};
 use serde_json::Value;
@@ -52,6 +52,10 @@ enum Verb {
     Restart(Named),
     /// Move a group to another node, once
     Move(Move),
+    /// Start a stopped replicated group from a backup that you have put in the place of one copy
+    Restore(OnCopy),
+    /// Discard a standby of a replicated group, and copy it anew from the primary
+    Refill(OnCopy),
     /// Change a group's settings
     Set(Set),
     /// Replace the definition of a group's virtual machine, which restarts it
@@ -88,6 +92,9 @@ struct Create {
     /// A group that it stays with, and follows
     #[arg(long, value_name = "GROUP")]
     with: Option<String>,
+    /// A replicated group: this one runs beside a current standby of it, as an address for readers does
+    #[arg(long, value_name = "GROUP")]
+    standby_of: Option<String>,
     /// The memory that it takes on a node, such as 4GiB (default: that of its virtual machine)
     #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
@@ -125,6 +132,20 @@ struct Start {
     from: Option<String>,
     /// Accept that loss
     #[arg(long, requires = "from")]
+    yes: bool,
+    #[command(flatten)]
+    change: Change,
+}
+
+#[derive(clap::Args, Debug)]
+struct OnCopy {
+    /// The group
+    group: String,
+    /// The node with the copy
+    #[arg(long, value_name = "NODE")]
+    on: String,
+    /// Do it; without this the command only says what would be overwritten
+    #[arg(long)]
     yes: bool,
     #[command(flatten)]
     change: Change,
@@ -198,6 +219,18 @@ impl Args {
                 Some(node) => change.make(context, &StartGroupFrom { group, node, yes }),
                 None => change.make(context, &StartGroup { group }),
             },
+            Verb::Restore(OnCopy {
+                group,
+                on,
+                yes,
+                change,
+            }) => change.make(context, &RestoreGroup::new(group, on, yes)),
+            Verb::Refill(OnCopy {
+                group,
+                on,
+                yes,
+                change,
+            }) => change.make(context, &RefillCopy::new(group, on, yes)),
             Verb::Stop(Named { group, change }) => change.make(context, &StopGroup { group }),
             Verb::Restart(Named { group, change }) => change.make(context, &RestartGroup { group }),
             Verb::Hold(Named { group, change }) => change.make(context, &HoldGroup { group }),
@@ -242,6 +275,7 @@ impl Create {
             ("after", &self.after),
             ("apart", &self.apart_from),
             ("with", &self.with),
+            ("standby_of", &self.standby_of),
             ("memory", &self.memory),
             ("processors", &self.processors),
         ];

@@ -17,6 +17,12 @@ pub(super) struct Parts {
     /// An empty volume on two nodes, which DRBD mirrors, and its mount point; `drbd:NAME:/MOUNT` takes a mirror over
     #[arg(long = "mirror", value_name = "VOLUME:/MOUNT", value_parser = disk)]
     volumes: Vec<Disk>,
+    /// With --mirror: the volumes are those of a deleted group, and this node's data is kept
+    #[arg(long, value_name = "NODE", requires = "volumes")]
+    from: Option<String>,
+    /// Accept that the other node's volume is overwritten
+    #[arg(long, requires = "from")]
+    yes: bool,
     /// The mirrors of those volumes, once they are planned.
     #[arg(skip)]
     mirrors: Vec<Mirror>,
@@ -32,9 +38,10 @@ pub(super) struct Parts {
     /// An IP address for its clients
     #[arg(long = "address", value_name = "IP/PREFIX")]
     addresses: Vec<String>,
-    /// A PostgreSQL data directory, which is replicated to the other nodes
-    #[arg(long, value_name = "DIRECTORY")]
-    postgresql: Option<String>,
+    /// A PostgreSQL data directory, which is replicated to the other nodes, and parameters
+    #[arg(long, value_names = ["DIRECTORY", "KEY=VALUE"], num_args = 1..)]
+    #[arg(action = clap::ArgAction::Set)]
+    postgresql: Vec<String>,
     /// A systemd unit
     #[arg(long = "service", value_name = "UNIT")]
     units: Vec<String>,
@@ -103,14 +110,28 @@ impl Parts {
         settings: &mut Settings,
     ) -> Result<(), Failure> {
         let volumes: Vec<&str> = self.volumes.iter().map(|one| one.disk.as_str()).collect();
+        if let Some(from) = self.from.as_ref().filter(|_| !self.yes) {
+            let what = format!(
+                "{group} would run on the data on {from}, and the other node's volume would be \
+                 overwritten with it, even if that is newer"
+            );
+            return Err(Failure::usage(what, "to accept that, add --yes"));
+        }
         self.mirrors = mirrors::plan(host, group, &volumes, settings)?;
+        for mirror in &mut self.mirrors {
+            let from = self
+                .from
+                .iter()
+                .map(|from| ("from".to_owned(), from.clone()));
+            mirror.parameters.extend(from);
+        }
         Ok(())
     }
 
     /// Whether the other nodes get copies of its data.
     pub(super) fn is_replicated(&self) -> bool {
         let has_standbys = self.agent.iter().any(|word| word == "standbys=yes");
-        !self.volumes.is_empty() || self.postgresql.is_some() || has_standbys
+        !self.volumes.is_empty() || !self.postgresql.is_empty() || has_standbys
     }
 
     /// Each mirror, and the file system on it. DRBD itself keeps the other node away from that.
@@ -263,10 +284,14 @@ impl Parts {
                 services.push(Part::new(name, &format!("ocf:{word}"), &[]));
             }
         }
-        let database = self.postgresql.as_deref();
-        services.extend(
-            database.map(|data| Part::new("postgresql".into(), "postgresql", &[("data", data)])),
-        );
+        if let Some((data, words)) = self.postgresql.split_first() {
+            let mut part = Part::new("postgresql".into(), "postgresql", &[("data", data)]);
+            let wrong = |why| Failure::usage(why, "--postgresql /srv/db port=5433");
+            for word in words {
+                part.parameters.push(pair(word).map_err(wrong)?);
+            }
+            services.push(part);
+        }
         if !self.command.is_empty() {
             let command = super::scripts::command(&self.command)?;
             let name = numbered("service", self.units.len());

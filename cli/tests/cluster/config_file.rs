@@ -424,6 +424,22 @@ const MEANINGS: &[(&str, &str, &str)] = &[
         "all",
     ),
     ("groups/moves_max", "automatic moves in six hours", "10"),
+    ("groups/strict", "commits always wait for a standby", "no"),
+    (
+        "groups/acks",
+        "the standbys that have to confirm a commit",
+        "all that are current",
+    ),
+    (
+        "groups/async",
+        "the nodes whose copies are never waited for",
+        "none",
+    ),
+    (
+        "groups/standby_of",
+        "the replicated group whose standbys it runs beside",
+        "none",
+    ),
     (
         "resources/kind",
         "its type, as `qctl resource kinds` lists them",

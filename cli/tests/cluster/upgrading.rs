@@ -70,7 +70,7 @@ fn the_upgrade_needs_consent_and_restarts_no_group() {
     assert_eq!(versions(&world, "a")["level"], 1);
 
     assert_eq!(world.run("b", &upgrade).done()["changed"], true);
-    world.hears("a", "raised the cluster's protocol level to 2");
+    world.hears("a", "raised the cluster's protocol level to 3");
     assert_eq!(versions(&world, "a"), Value::Null);
     assert_eq!(fingerprint(), before);
     world.join("c", "c", &world.invite("b", &[])).done();

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.1 | |
 //! | 2 | 0.1.3 | nodes report their level and version |
+//! | 3 | 0.1.3 | the record of a replicated group has marks; restores, refills and modes of replication |
 //!
 //! Invariants:
 //! * the cluster's level never falls;
@@ -35,10 +36,12 @@ pub struct Level(#[n(0)] u32);
 impl Level {
     /// The level of every program that reports none.
     pub const ONE: Self = Self(1);
-    /// The level of version 0.1.3.
+    /// The first level that programs report.
     pub const TWO: Self = Self(2);
+    /// The level of version 0.1.3.
+    pub const THREE: Self = Self(3);
     /// The level of this program, at which a new cluster starts.
-    pub const NEWEST: Self = Self::TWO;
+    pub const NEWEST: Self = Self::THREE;
 
     /// The level with this number. Zero counts as level 1.
     #[must_use]

@@ -162,6 +162,10 @@ const KINDS: &[About] = &[
                 "resource",
                 "the name of an existing DRBD resource that it takes over",
             ),
+            optional(
+                "from",
+                "the node whose volume has the data of an earlier mirror, which is kept",
+            ),
         ],
         new: Some(super::mirror::new),
     },
@@ -170,7 +174,14 @@ const KINDS: &[About] = &[
         what: "PostgreSQL 15 or later, with a synchronous standby on each other node",
         parameters: &[
             needed("data", "its data directory on each node"),
-            optional("port", "its TCP port; by default 5432"),
+            optional(
+                "port",
+                "its TCP port; by default the one that it is configured with",
+            ),
+            optional(
+                "hba",
+                "its pg_hba.conf; by default the one that it is configured with",
+            ),
             optional(
                 "network",
                 "the cluster's network that it replicates over, such as 10.1.0.0/24",

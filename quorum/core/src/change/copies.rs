@@ -3,9 +3,10 @@
 use super::code;
 use super::judge::{Judge, Judged, names, refuse};
 use super::moves::{of, send};
-use crate::copies::Question;
+use crate::copies::{Question, marks_of_texts};
 use crate::database::Effect;
-use crate::views::{Copies, Edit, Failure, Group, Object, Resource, Views};
+use crate::level::Level;
+use crate::views::{Copies, Edit, Failure, Group, Object, Quorum, Replication, Resource, Views};
 use std::collections::BTreeSet;
 
 /// The parameters that say where a copy is. With other values the record would be about other data.
@@ -14,7 +15,14 @@ const PLACES: [&str; 4] = ["volume", "minor", "resource", "data"];
 impl Judge<'_> {
     /// The node that has the group names the current copies. Every request gets an entry of its own,
     /// even for the same set, because that makes all earlier requests void.
-    pub(super) fn record_copies(&self, name: &str, question: &Question, at_ms: u64) -> Judged {
+    pub(super) fn record_copies(
+        &self,
+        name: &str,
+        question: &Question,
+        marks: &[String],
+        quorum: Option<&Quorum>,
+        at_ms: u64,
+    ) -> Judged {
         let group = self.group(name)?;
         let refused = |why: &str| Err(refuse(code::REFUSED, format!("{name}: {why}")));
         let assignment = group.assignment.as_ref();
@@ -36,22 +44,26 @@ impl Judge<'_> {
         if !is_set || !current.iter().all(may_be) {
             return refused("these copies cannot be the current ones");
         }
+        if marks_of_texts(marks).is_err() || quorum.is_some_and(|one| one.misses == 0) {
+            return refused("the record is malformed");
+        }
         let mut edit = self.edit();
         self.write_record(&mut edit, group, current, at_ms);
+        if marks.is_empty() {
+            edit.delete(of(group, "marks"));
+        } else {
+            let cluster = &self.views().cluster;
+            cluster.require_level(Level::THREE, "a mark")?;
+            edit.set(of(group, "marks"), marks.to_vec());
+        }
+        write_quorum(&mut edit, group, quorum);
         Ok(edit.into_effects())
     }
 
     /// An operator makes one copy the only current one, and starts the group there.
     pub(super) fn start_from(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
-        let group = self.free_group(name)?;
-        self.node(node)?;
+        let group = self.group_with_copy_on(name, node)?;
         let refused = |text: String| Err(refuse(code::REFUSED, text));
-        if !group.has_copy_on(node) {
-            return refused(format!("{node} keeps no copy of the data of {name}"));
-        }
-        if !self.seen.is_member(node) {
-            return refused(format!("{node} is offline: start it first"));
-        }
         let record = group.copies.as_ref();
         let is_doubted = record.is_some_and(|record| record.is_doubted(&self.views().cluster));
         let runs = group.node().filter(|on| self.seen.is_member(on));
@@ -64,22 +76,125 @@ impl Judge<'_> {
                  To give up that copy, first: qctl group stop {name}"
             ));
         }
-        let mut effects = self.start(name)?;
+        let effects = self.start(name)?;
         if !yes {
             let loss = loss(group, node, is_doubted, at_ms);
             return refused(format!(
                 "{loss} Every other copy is overwritten with the one on {node}. To accept that, add --yes"
             ));
         }
+        Ok(self.choose_copy(effects, group, node, &["accepted"], at_ms))
+    }
+
+    /// An operator has put a backup in the place of one copy, and the group starts from it.
+    pub(super) fn restore(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
+        let cluster = &self.views().cluster;
+        cluster.require_level(Level::THREE, "group restore")?;
+        let group = self.group_with_copy_on(name, node)?;
+        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        if group.assignment.is_some() && group.failed.is_none() {
+            return refused(format!(
+                "{name} has to be stopped for a restore. First: qctl group stop {name}, and then \
+                 put the backup in place on {node}"
+            ));
+        }
+        let effects = self.start(name)?;
+        if !yes {
+            let nodes = self.views().nodes.keys();
+            let others = nodes.filter(|other| *other != node && group.has_copy_on(other));
+            return refused(format!(
+                "{name} would start from the data that is now on {node}, and the copies on {} \
+                 would be overwritten with it. Every write that this data lacks is lost for \
+                 good. To restore, add --yes",
+                names(others)
+            ));
+        }
+        Ok(self.choose_copy(effects, group, node, &["accepted", "restored"], at_ms))
+    }
+
+    /// An operator has a standby copied anew. Its node leaves the primary, and overwrites the copy
+    /// only when the record is without it.
+    pub(super) fn refill(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
+        let cluster = &self.views().cluster;
+        cluster.require_level(Level::THREE, "group refill")?;
+        let group = self.group_with_copy_on(name, node)?;
+        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        let record = group.copies.as_ref();
+        if record.is_some_and(|record| record.current == [node]) {
+            return refused(format!(
+                "{node} has the only current copy of {name}, which is never overwritten"
+            ));
+        }
+        if group.node() == Some(node) {
+            return refused(format!(
+                "{node} has the primary of {name}. First: qctl group move {name}"
+            ));
+        }
+        let runs = group.assignment.as_ref().filter(|one| !one.released);
+        let runs = runs.filter(|one| self.seen.is_member(&one.node) && group.failed.is_none());
+        let Some((primary, record)) = runs.map(|one| &one.node).zip(record) else {
+            return refused(format!(
+                "{name} does not run, so there is no primary to copy from: qctl group start {name}"
+            ));
+        };
+        if !yes {
+            let left = record.current.iter().filter(|one| *one != node);
+            return refused(format!(
+                "the copy of {name} on {node} would be discarded, and copied anew from {primary}. \
+                 Until it has caught up, the current copies are on: {}. To do that, add --yes",
+                names(left)
+            ));
+        }
+        let earlier = record.refills.iter().find(|one| one.node == node);
+        let asked = Failure {
+            // The node tells two requests apart by their times.
+            at_ms: earlier.map_or(at_ms, |one| at_ms.max(one.at_ms.saturating_add(1))),
+            node: node.to_owned(),
+        };
+        let others = record.refills.iter().filter(|one| one.node != node);
+        let all: Vec<String> = others.chain([&asked]).map(ToString::to_string).collect();
+        let mut edit = self.edit();
+        edit.set(of(group, "refills"), all);
+        Ok(edit.into_effects())
+    }
+
+    /// The group of this name, if this node is online and keeps a copy of its data.
+    fn group_with_copy_on(&self, name: &str, node: &str) -> Judged<&Group> {
+        let group = self.free_group(name)?;
+        self.node(node)?;
+        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        if !group.has_copy_on(node) {
+            return refused(format!("{node} keeps no copy of the data of {name}"));
+        }
+        if !self.seen.is_member(node) {
+            return refused(format!("{node} is offline: start it first"));
+        }
+        Ok(group)
+    }
+
+    /// Adds to the effects of a start that this copy is the only current one, whatever it holds.
+    /// Its next start takes the marks from it. The `keys` get the position of this entry.
+    fn choose_copy(
+        &self,
+        mut effects: Vec<Effect>,
+        group: &Group,
+        node: &str,
+        keys: &[&str],
+        at_ms: u64,
+    ) -> Vec<Effect> {
         let started = self.database.with(&effects);
         let mut edit = Edit::new(&started);
         self.write_record(&mut edit, group, &[node.to_owned()], at_ms);
-        edit.set(of(group, "accepted"), self.position.to_string());
+        edit.delete(of(group, "marks"));
+        write_quorum(&mut edit, group, None);
+        for key in keys {
+            edit.set(of(group, key), self.position.to_string());
+        }
         if group.assignment.is_some() {
             send(&mut edit, group, node);
         }
         effects.extend(edit.into_effects());
-        Ok(effects)
+        effects
     }
 
     fn write_record(&self, edit: &mut Edit<'_>, group: &Group, current: &[String], at_ms: u64) {
@@ -103,7 +218,11 @@ impl Judge<'_> {
         }
         edit.set(of(group, "current"), current.to_vec());
         edit.set(of(group, "current_at"), self.position.to_string());
-        let recovered_ms = self.views().cluster.disk_since.recovered_ms;
+        let cluster = &self.views().cluster;
+        if group.copies.is_none() && cluster.has_level(Level::THREE) {
+            edit.set(of(group, "first_level"), i64::from(cluster.level));
+        }
+        let recovered_ms = cluster.disk_since.recovered_ms;
         if recovered_ms != 0 {
             let recovered_ms = i64::try_from(recovered_ms).unwrap_or(i64::MAX);
             edit.set(of(group, "current_log"), recovered_ms);
@@ -150,6 +269,7 @@ impl Judge<'_> {
             };
             let before = self.views().groups.get(&name);
             check(before, group).map_err(|text| refuse(code::REFUSED, text))?;
+            check_modes(before, group, after)?;
             if group.copies.is_some() && group.replicated().next().is_none() {
                 for key in Copies::KEYS {
                     edit.delete(of(group, key));
@@ -158,6 +278,64 @@ impl Judge<'_> {
         }
         Ok(edit.into_effects())
     }
+}
+
+fn write_quorum(edit: &mut Edit<'_>, group: &Group, quorum: Option<&Quorum>) {
+    if let Some(quorum) = quorum {
+        edit.set(of(group, "quorum_primary"), quorum.primary.as_str());
+        edit.set(of(group, "quorum_misses"), i64::from(quorum.misses));
+    } else {
+        edit.delete(of(group, "quorum_primary"));
+        edit.delete(of(group, "quorum_misses"));
+    }
+}
+
+/// Refuses settings about standbys that the group or the cluster cannot keep.
+fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Judged<()> {
+    let (name, modes) = (&group.name, &group.replication);
+    let refused = |text: String| Err(refuse(code::REFUSED, text));
+    let leader = group.standby_of.as_ref();
+    if let Some(leader) =
+        leader.filter(|_| before.is_none_or(|one| one.standby_of != group.standby_of))
+    {
+        views.cluster.require_level(Level::THREE, "standby_of")?;
+        let found = views.groups.get(leader).filter(|_| leader != name);
+        if found.is_none_or(|one| one.replicated().next().is_none()) {
+            return refused(format!(
+                "standby_of has to name another, replicated group, and {leader} is none"
+            ));
+        }
+    }
+    let is_same = |one: &Group| {
+        one.replication == *modes && one.replicated().count() == group.replicated().count()
+    };
+    if *modes == Replication::default() || before.is_some_and(is_same) {
+        return Ok(());
+    }
+    views
+        .cluster
+        .require_level(Level::THREE, "strict, acks or async")?;
+    let kinds = group.replicated().map(|one| one.kind.as_str());
+    if !kinds.eq(["postgresql"]) {
+        return refused(format!(
+            "strict, acks and async are for a group whose only replicated resource is of the type \
+             postgresql, and {name} is none"
+        ));
+    }
+    let is_kept = |node: &&String| views.nodes.contains_key(*node) && group.has_copy_on(node);
+    if let Some(node) = modes.asynchronous.iter().find(|node| !is_kept(node)) {
+        return refused(format!("async names {node}, which keeps no copy of {name}"));
+    }
+    let nodes = views.nodes.keys().filter(is_kept);
+    let awaited = nodes.filter(|node| !modes.is_asynchronous(node)).count();
+    let needed = 1 + modes.acks.unwrap_or(usize::from(modes.is_strict));
+    if awaited < needed {
+        return refused(format!(
+            "{name} would need {needed} nodes with copies that are not asynchronous, and has \
+             {awaited}"
+        ));
+    }
+    Ok(())
 }
 
 /// What is lost when the group continues from this node's copy.

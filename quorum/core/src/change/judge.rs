@@ -85,7 +85,26 @@ impl<'a> Judge<'a> {
                 group,
                 question,
                 at_ms,
-            } => self.record_copies(group, question, *at_ms),
+            } => self.record_copies(group, question, &[], None, *at_ms),
+            Verb::RecordMarks {
+                group,
+                question,
+                marks,
+                quorum,
+                at_ms,
+            } => self.record_copies(group, question, marks, quorum.as_ref(), *at_ms),
+            Verb::RestoreGroup {
+                group,
+                node,
+                yes,
+                at_ms,
+            } => self.restore(group, node, *yes, *at_ms),
+            Verb::RefillCopy {
+                group,
+                node,
+                yes,
+                at_ms,
+            } => self.refill(group, node, *yes, *at_ms),
             Verb::StopGroup { group } => self.stop(group),
             Verb::RestartGroup { group } => self.restart(group),
             Verb::MoveGroup { group, to } => self.move_group(group, to.as_deref()),
@@ -215,7 +234,7 @@ pub(super) fn apply(
         let typed = |field: &&Field| field.name == name && field.by == By::People;
         let Some(field) = fields.iter().find(typed) else {
             let possible = fields.iter().filter(|field| field.by == By::People);
-            let possible = names(possible.map(|field| field.name));
+            let possible = Vec::from_iter(possible.map(|field| field.name)).join(", ");
             let text = format!("there is no setting {name:?} here; valid settings: {possible}");
             return Err(refuse(code::USAGE, text));
         };

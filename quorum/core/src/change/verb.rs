@@ -288,6 +288,58 @@ pub enum Verb {
         #[n(3)]
         at_ms: u64,
     },
+    /// [`Self::RecordCopies`] with what protocol level 3 adds to the record.
+    #[n(37)]
+    #[non_exhaustive]
+    RecordMarks {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The new set, and the record that it replaces.
+        #[n(1)]
+        question: crate::copies::Question,
+        /// The marks, as they are stored.
+        #[n(2)]
+        marks: Vec<String>,
+        /// What is promised if that is less than every write on every copy of the set.
+        #[n(3)]
+        quorum: Option<crate::views::Quorum>,
+        /// The time, in milliseconds since 1970.
+        #[n(4)]
+        at_ms: u64,
+    },
+    /// A stopped replicated group starts from a backup that an operator has put on this node.
+    #[n(38)]
+    RestoreGroup {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The node with the restored copy.
+        #[n(1)]
+        node: String,
+        /// The caller accepts that all other data is discarded.
+        #[n(2)]
+        yes: bool,
+        /// The time, in milliseconds since 1970.
+        #[n(3)]
+        at_ms: u64,
+    },
+    /// A standby of a replicated group is copied anew from its primary.
+    #[n(39)]
+    RefillCopy {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The node with the standby.
+        #[n(1)]
+        node: String,
+        /// The caller accepts that the standby's data is discarded.
+        #[n(2)]
+        yes: bool,
+        /// The time, in milliseconds since 1970.
+        #[n(3)]
+        at_ms: u64,
+    },
     /// The group has one resource more.
     #[n(40)]
     AddResource {

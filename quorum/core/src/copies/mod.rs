@@ -2,25 +2,39 @@
 //!
 //! ```text
 //!   lost          writes wait ─► entry without that copy ─► writes continue
-//!   promoted      leave the old primary ─► entry with this copy alone ─► promote
+//!   promoted      leave the old primary ─► check ─► closed primary ─► others continue ─► entry ─► open
 //!   caught up     follow ─► every write waits for the copy ─► it has everything ─► entry with it
+//!   stopped       stop ─► ask the others how far they are ─► entry with that mark
 //! ```
 //!
 //! The log holds a [record](crate::views::Copies) of the current copies, and the planner gives the
 //! group only to their nodes. Each node has one [`Steward`] for each group that it keeps a copy of.
-//! The steward knows no type of resource: a driver describes each copy as a [`Look`], and carries out
-//! one [`Step`] before it looks again.
+//! The steward knows no type of resource: a driver describes each copy as an [`Inspection`], and
+//! carries out one [`Action`] before it inspects again. A type that cannot start closed has its
+//! entry before the promotion.
 //!
 //! Invariants:
 //! * every write waits for each copy that the record names, and for each that an open or abandoned
 //!   [`Question`] would add;
 //! * writes stop waiting for a copy only after a new entry without it, even if the record does not
 //!   name it: that entry makes every earlier question void;
-//! * every promotion follows an entry that names the promoted copy alone;
-//! * a copy begins to follow a primary only while the record does not name it.
+//! * a primary opens only after an entry that names no other copies than those that have continued
+//!   with it, and a start that never opened gives the earlier record back;
+//! * every copy that the record names contains its [`Mark`], and one that does not is not promoted;
+//! * a copy gives up data only for an open primary, and only while the record does not name it.
+//!
+//! Under a [`Quorum`](crate::views::Quorum), writes wait for only some of the named copies, and
+//! enough of them are compared before one is promoted.
 
+mod inspection;
+mod lineage;
+mod starting;
 mod steward;
+mod tending;
 
+pub use inspection::{Action, Inspection, Phase, Proposal};
+pub use lineage::{Lack, Lineage, Mark, Marks};
+pub(crate) use lineage::{marks_as_texts, marks_of_texts};
 pub use steward::Steward;
 
 use crate::ids::Position;
@@ -44,10 +58,22 @@ pub struct Duty {
     pub is_forced: bool,
     /// This node has a lease, and its database is as new as that lease.
     pub is_fresh: bool,
-    /// The other nodes with a copy that are heard and are not leaving.
+    /// The other nodes whose copies may be current: they are heard, not leaving and not
+    /// asynchronous.
     pub present: BTreeSet<String>,
     /// What the other nodes have reported of their copies. It matters only before the first start.
     pub others: Others,
+    /// The name of the group.
+    pub group: String,
+    /// The other nodes whose programs say how far their copies are, and can continue with a closed
+    /// primary.
+    pub answering: BTreeSet<String>,
+    /// The cluster's protocol level allows marks in the record.
+    pub keeps_marks: bool,
+    /// The last entry is old enough for another one that only moves the marks.
+    pub is_mark_due: bool,
+    /// How many standbys have to confirm a write; `None` for all that are current.
+    pub acks: Option<usize>,
 }
 
 /// Whether the data of a new group exists on another node.
@@ -137,7 +163,7 @@ pub struct Question {
     pub current: Vec<String>,
 }
 
-/// What a driver does next. A number is the index of a [`Look`].
+/// An [`Action`] for a driver that uses [`Steward::next`]. A number is the index of a [`Look`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
     /// Send this to the owner, and report its answer with [`Steward::answered`].

@@ -35,6 +35,8 @@ pub enum Obstacle {
     DoubtedCopy,
     /// It receives no changes, so it would not learn of the assignment.
     Lagging,
+    /// It has no current standby of this group.
+    NoStandby(String),
 }
 
 /// As words that go behind the node's name.
@@ -47,6 +49,7 @@ impl fmt::Display for Obstacle {
             Self::Lagging => f.write_str("receives no changes from the owner"),
             Self::StaleCopy => f.write_str("has no current copy of its data"),
             Self::DoubtedCopy => f.write_str("has a copy of its data that may be stale"),
+            Self::NoStandby(group) => write!(f, "has no current standby of {group}"),
             Self::NotAllowed => f.write_str("is not one of the group's possible nodes"),
             Self::TypeMissing(kind) => write!(f, "does not have what {kind} needs"),
             Self::DiskIsWith(owner) => {

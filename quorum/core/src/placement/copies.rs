@@ -1,17 +1,58 @@
 //! A replicated group runs only where the record names a current copy of its data.
 
-use super::board::Board;
-use super::{Obstacle, Wait};
-use crate::views::Group;
+use super::board::{Board, Draft};
+use super::group::STEADY;
+use super::{Obstacle, Order, Wait};
+use crate::views::{Assignment, Failure, Group};
 
 impl Board<'_> {
     /// What is wrong with this node's copy. Before its first start a group may go anywhere.
     pub(super) fn copy_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
-        let record = group.copies.as_ref()?;
-        if record.is_doubted(&self.views.cluster) {
-            return Some(Obstacle::DoubtedCopy);
+        match &group.copies {
+            Some(record) if record.is_doubted(&self.views.cluster) => Some(Obstacle::DoubtedCopy),
+            Some(record) if !record.names(node) => Some(Obstacle::StaleCopy),
+            Some(_) | None => self.standby_obstacle(group, node),
         }
-        (!record.names(node)).then_some(Obstacle::StaleCopy)
+    }
+
+    /// A group for readers runs beside a current standby, or beside the primary while there is
+    /// none.
+    fn standby_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
+        let leader = self.views.groups.get(group.standby_of.as_ref()?)?;
+        let record = leader.copies.as_ref()?;
+        let is_standby = |name: &str| {
+            let is_active = self.views.nodes.get(name).is_some_and(|one| !one.paused);
+            let is_allowed = group.only.is_empty() || group.only.iter().any(|one| one == name);
+            leader.node() != Some(name) && self.seen.is_member(name) && is_active && is_allowed
+        };
+        let has_standby = record.current.iter().any(|name| is_standby(name));
+        let fits = record.names(node) && (is_standby(node) || !has_standby);
+        (!fits).then(|| Obstacle::NoStandby(leader.name.clone()))
+    }
+
+    /// A node often fails a start only because its copy is not the right one. Once that copy is
+    /// current beside a steady primary, the failure must not keep the node from taking over.
+    pub(super) fn forgive_copies(&self, group: &Group, present: &Assignment) -> Option<Order> {
+        let record = group.copies.as_ref().filter(|one| !one.marks.is_empty())?;
+        let is_void = |one: &&Failure| one.node != present.node && record.names(&one.node);
+        let (void, kept): (Vec<_>, Vec<_>) = group.failures.iter().partition(is_void);
+        let node = &void.first()?.node;
+        let seen = self.seen.groups.get(&group.name)?;
+        if seen.online != Some(present.at) || seen.online_for < STEADY {
+            return None;
+        }
+        let mut draft = Draft::group(self, group, "placement");
+        match kept.is_empty() {
+            true => draft.clear(&["failures"]),
+            false => draft.set(
+                "failures",
+                Vec::from_iter(kept.iter().map(ToString::to_string)),
+            ),
+        }
+        draft.order(format!(
+            "{node} has a current copy of {}, and may take it again",
+            group.name
+        ))
     }
 
     /// The nodes with current copies, if none of them is online.

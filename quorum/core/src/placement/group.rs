@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// A group has arrived when it has been online for so long without a break. Many a program that cannot run somewhere begins there
 /// all the same, and ends at once.
-const STEADY: Duration = Duration::from_secs(5);
+pub(super) const STEADY: Duration = Duration::from_secs(5);
 
 /// That something is missing on a node shows this long after a failure at the latest.
 const LACK_SHOWS_WITHIN: Duration = Duration::from_secs(10);
@@ -218,6 +218,7 @@ impl<'a> Board<'a> {
             return self
                 .try_again(group, present)
                 .or_else(|| self.arrive(group, present))
+                .or_else(|| self.forgive_copies(group, present))
                 .or_else(|| self.follow(group, present))
                 .or_else(|| self.fail_back(group, present));
         };

@@ -2,7 +2,10 @@
 
 use super::read::{Broken, Reader};
 use super::{Cluster, Failure, Group, Resource};
+use crate::copies::{Marks, marks_of_texts};
 use crate::ids::Position;
+use crate::level::Level;
+use minicbor::{Decode, Encode};
 
 /// Which copies of a group's data are current. One record covers all its replicated resources.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -16,20 +19,97 @@ pub struct Copies {
     pub stale: Vec<Failure>,
     /// The last entry by which an operator chose a copy and accepted a loss.
     pub accepted: Option<Position>,
+    /// The last of those entries that has named a restored copy.
+    pub restored: Option<Position>,
+    /// For each resource that has one, a point that every current copy contains.
+    pub marks: Marks,
+    /// What is promised if that is less than every write on every current copy.
+    pub quorum: Option<Quorum>,
+    /// When an operator last asked for each of these copies to be filled anew.
+    pub refills: Vec<Failure>,
+    /// The cluster's protocol level when the group first ran; level 1 stands for any before 3.
+    pub first_level: Level,
     /// The last recovery of the cluster's log at the time of the entry.
     recovered_ms: u64,
 }
 
+/// Each acknowledged write is on the primary, and may be missing on some of the current standbys.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+#[non_exhaustive]
+pub struct Quorum {
+    /// The node with the primary.
+    #[n(0)]
+    pub primary: String,
+    /// At most this many standbys lack any one write. That stays true when a standby is evicted.
+    #[n(1)]
+    pub misses: u8,
+}
+
+impl Quorum {
+    pub(crate) fn new(primary: &str, misses: u8) -> Self {
+        let primary = primary.to_owned();
+        Self { primary, misses }
+    }
+}
+
+/// The settings of a group that say which copies its writes wait for.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+#[non_exhaustive]
+pub struct Replication {
+    /// No write is acknowledged that only one copy has.
+    pub is_strict: bool,
+    /// How many standbys have to confirm a write; `None` for all that are current.
+    pub acks: Option<usize>,
+    /// The nodes whose copies follow without being waited for, and are never current.
+    pub asynchronous: Vec<String>,
+}
+
+impl Replication {
+    pub(super) fn read(read: &Reader<'_>) -> Result<Self, Broken> {
+        let acks = usize::try_from(read.number("acks", 0)?).ok();
+        Ok(Self {
+            is_strict: read.flag("strict")?,
+            acks: acks.filter(|acks| *acks > 0),
+            asynchronous: read.list("async")?,
+        })
+    }
+
+    /// Whether the copy on this node is never waited for.
+    #[must_use]
+    pub fn is_asynchronous(&self, node: &str) -> bool {
+        self.asynchronous.iter().any(|one| one == node)
+    }
+}
+
 impl Copies {
     /// The keys of the record, below its group.
-    pub(crate) const KEYS: [&str; 5] =
-        ["current", "current_at", "current_log", "stale", "accepted"];
+    pub(crate) const KEYS: [&str; 11] = [
+        "current",
+        "current_at",
+        "current_log",
+        "stale",
+        "accepted",
+        "restored",
+        "marks",
+        "quorum_primary",
+        "quorum_misses",
+        "refills",
+        "first_level",
+    ];
 
     pub(super) fn read(read: &Reader<'_>) -> Result<Option<Self>, Broken> {
         let Some(at) = read.position("current_at")? else {
             return Ok(None);
         };
+        let marks = marks_of_texts(&read.list("marks")?);
+        let misses = u8::try_from(read.number("quorum_misses", 0)?).unwrap_or(u8::MAX);
+        let primary = read.text("quorum_primary")?;
         Ok(Some(Self {
+            restored: read.position("restored")?,
+            marks: marks.map_err(|why| read.broken("marks", why))?,
+            quorum: primary.map(|primary| Quorum { primary, misses }),
+            refills: read.all_parsed("refills")?,
+            first_level: Level::new(read.number("first_level", 1)?),
             current: read.list("current")?,
             at,
             stale: read.all_parsed("stale")?,

@@ -188,6 +188,10 @@ pub(super) const GROUP: &[Field] = &[
     people("memory", MEMORY),
     people("processors", PROCESSORS),
     people("moves_max", Form::Number(0, 60)),
+    people("strict", Form::Flag),
+    people("acks", Form::Number(1, 254)),
+    people("async", Form::Names),
+    people("standby_of", Form::Name),
     cluster("hold", Form::Flag),
     cluster("node", Form::Name),
     cluster("assigned", Form::Position),
@@ -217,6 +221,12 @@ pub(super) const GROUP: &[Field] = &[
     cluster("current_log", Form::Number(0, i64::MAX)),
     cluster("stale", Form::Failures),
     cluster("accepted", Form::Position),
+    cluster("restored", Form::Position),
+    cluster("marks", Form::Texts),
+    cluster("quorum_primary", Form::Name),
+    cluster("quorum_misses", Form::Number(1, 255)),
+    cluster("refills", Form::Failures),
+    cluster("first_level", Form::Number(1, 1_000_000)),
 ];
 
 pub(super) const RESOURCE: &[Field] = &[

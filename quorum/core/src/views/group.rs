@@ -76,6 +76,10 @@ pub struct Group {
     pub deleting: bool,
     /// Which copies of its data are current; none unless it is replicated and has run.
     pub copies: Option<super::Copies>,
+    /// Which copies its writes wait for.
+    pub replication: super::Replication,
+    /// The replicated group whose standbys it runs beside.
+    pub standby_of: Option<String>,
 
     /// Its resources, by name.
     pub resources: BTreeMap<String, Resource>,
@@ -165,6 +169,8 @@ impl Group {
             moves: read.all_parsed("moves")?,
             deleting: read.flag("deleting")?,
             copies: super::Copies::read(&read)?,
+            replication: super::Replication::read(&read)?,
+            standby_of: read.text("standby_of")?,
             resources,
         }))
     }

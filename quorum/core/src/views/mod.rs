@@ -31,7 +31,7 @@ mod write;
 pub use alert::{Alert, EVENTS, is_chosen};
 pub use cluster::{Cluster, DiskPlace, HandOver, ResourceType};
 pub(crate) use cluster::{DISK, DISK_SINCE, NEXT_DISK};
-pub use copies::Copies;
+pub use copies::{Copies, Quorum, Replication};
 pub use days::Days;
 pub use disk_set::DiskSet;
 pub use exclusive::Duplicate;

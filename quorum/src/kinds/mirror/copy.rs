@@ -4,14 +4,17 @@
 //! |---|---|
 //! | `failed` | the disk has reported an error, so it may lack writes that DRBD's metadata does not show |
 //! | `seed` | this node has made the first metadata, and the group has not run on it yet |
+//! | `filled` | the mirror was created again from the other node's data, and this volume has followed it |
 
 use super::device::Device;
 use super::settings::Settings;
 use super::state::{self, Disk, State};
 use super::volume::{self, Content};
-use crate::kinds::standby::{Peer, Progress, Sight, Site, Source, Stand, Standby, files, folder};
+use crate::kinds::standby::{
+    Peer, Progress, Promotion, Sight, Site, Source, Stand, Standby, files, folder,
+};
 use crate::kinds::{Outcome, Place, Trouble};
-use quorum_core::copies::{Data, Link};
+use quorum_core::copies::{Data, Lineage, Link};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -21,6 +24,10 @@ use std::time::{Duration, Instant};
 const CONNECT_AGAIN: Duration = Duration::from_secs(1);
 /// `fence-peer` ends within this time of its answer, unless somebody has killed it.
 const RESUMED_WITHIN: Duration = Duration::from_secs(10);
+/// Writes that are suspended for this long make the group unhealthy.
+const SUSPENDED_MAX: Duration = Duration::from_secs(3);
+/// The generations and the size of the volume are read at least this often.
+const READ_EVERY: Duration = Duration::from_secs(5);
 /// The link of a peer that is no node of the group any more.
 const FORMER_PEER: &str = "its former peer";
 
@@ -29,6 +36,12 @@ pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn 
         device: Device::new(&Settings::new(&place)?, folder(&place)?),
         failed: notes.join("failed"),
         seed: notes.join("seed"),
+        filled: notes.join("filled"),
+        resource: place.resource,
+        read: None,
+        resized_to: None,
+        has_searched: false,
+        waits_since: None,
         connected_at: None,
         suspended_since: None,
     }))
@@ -38,6 +51,15 @@ struct MirrorCopy {
     device: Device,
     failed: PathBuf,
     seed: PathBuf,
+    filled: PathBuf,
+    resource: String,
+    /// When the generations and the size of the volume were read, and in which state.
+    read: Option<(Instant, State, Vec<u64>, Option<u64>)>,
+    /// The smaller of the two volumes when the device last took up their room.
+    resized_to: Option<u64>,
+    /// The metadata was sought at the earlier end of the volume.
+    has_searched: bool,
+    waits_since: Option<Instant>,
     connected_at: Option<Instant>,
     suspended_since: Option<Instant>,
 }
@@ -61,7 +83,7 @@ impl MirrorCopy {
     }
 
     /// Attaches a volume that has metadata, because only then DRBD says what it holds.
-    fn attached(&self, site: &Site) -> Result<State, Trouble> {
+    fn attached(&mut self, site: &Site) -> Result<State, Trouble> {
         let Settings { minor, volume, .. } = &self.device.settings;
         if state::of(*minor)?.is_some() && !self.device.is_ours() {
             if !self.device.settings.is_adopted {
@@ -72,7 +94,16 @@ impl MirrorCopy {
         }
         let state = self.device.state()?;
         let is_idle = state.disk == Disk::Detached && !state.is_primary && !state.has_network;
-        if is_idle && !self.failed.exists() && volume::content(volume)? == Content::Mirror {
+        if !is_idle || self.failed.exists() || self.is_superseded(site) {
+            return Ok(state);
+        }
+        if volume::content(volume)? != Content::Mirror
+            && !std::mem::replace(&mut self.has_searched, true)
+        {
+            self.device.find_metadata();
+        }
+        if volume::content(volume)? == Content::Mirror {
+            self.has_searched = false;
             // A primary that was ended has left a device without a disk.
             self.device.down()?;
             self.up(site)?;
@@ -81,16 +112,87 @@ impl MirrorCopy {
         Ok(state)
     }
 
-    /// Writes new metadata, by which the volume holds nothing.
-    fn empty(&self) -> Outcome {
+    /// Whether the volume has old data, which an operator has given up for the other node's.
+    fn is_superseded(&self, site: &Site) -> bool {
+        let from = self.device.settings.from.as_ref();
+        from.is_some_and(|from| *from != site.me.name) && !self.filled.exists()
+    }
+
+    /// Writes new metadata, by which the volume holds nothing. Only the volume of a mirror that
+    /// `is_given_up` may have any content.
+    fn empty(&self, is_given_up: bool) -> Outcome {
         self.device.down()?;
         let volume = &self.device.settings.volume;
-        let is_ours = self.failed.exists() || self.seed.exists();
-        if !(is_ours && volume::content(volume)? == Content::Mirror) {
+        if !(is_given_up && volume::content(volume)? == Content::Mirror) {
             volume::is_empty(volume)?;
         }
         self.device.meta(&["create-md"])?;
         files::forget(&self.failed)
+    }
+
+    /// Gives new metadata a generation of its own, which makes this copy the source of a full
+    /// synchronisation.
+    fn begin_generation(&self, site: &Site) -> Outcome {
+        let random = || crate::host::random::random_u32().map_err(|why| Trouble(why.to_string()));
+        // The lowest bit would mean "primary", and small numbers have meanings of their own.
+        let generation = format!("{:08X}{:08X}", random()? | 1, random()? & !1);
+        self.device
+            .meta(&["set-gi", &format!("{generation}:0:0:0:1:1")])?;
+        self.up(site)
+    }
+
+    /// The generations and the size of the volume, which are read again when they may have changed.
+    fn read(&mut self, state: State) -> Result<(Vec<u64>, Option<u64>), Trouble> {
+        let state = State {
+            out_of_sync_kib: 0,
+            ..state
+        };
+        let read = self.read.take();
+        let read = match read.filter(|(at, then, ..)| *then == state && at.elapsed() < READ_EVERY) {
+            Some(read) => read,
+            None => {
+                let bytes = volume::bytes(&self.device.settings.volume);
+                (Instant::now(), state, self.device.generations()?, bytes)
+            }
+        };
+        let (.., generations, bytes) = self.read.insert(read);
+        Ok((generations.clone(), *bytes))
+    }
+
+    fn examine(&mut self, site: &Site, state: &State, sight: &mut Sight) {
+        sight.faults.extend(state::helper_fault());
+        let since = self.waits_since.take().unwrap_or_else(Instant::now);
+        self.waits_since = state.is_suspended.then_some(since);
+        if state.is_suspended && since.elapsed() > SUSPENDED_MAX {
+            sight.faults.push("its writes are suspended".into());
+        }
+        if state.is_primary && state.is_in_sync && state.out_of_sync_kib > 0 {
+            let (kib, group) = (state.out_of_sync_kib, &site.group);
+            let peer = self.linked(site).map_or(FORMER_PEER, |peer| &peer.name);
+            sight.faults.push(format!(
+                "a verification has found {kib} KiB that differ: qctl group refill {group} --on \
+                 {peer}"
+            ));
+        }
+    }
+
+    /// The device grows when both volumes have.
+    fn grow(&mut self, site: &Site, state: &State) -> Outcome {
+        let theirs = self
+            .linked(site)
+            .and_then(|peer| peer.fact(&self.resource, "bytes"));
+        let own = self.read.as_ref().and_then(|(.., bytes)| *bytes);
+        let both = own.zip(theirs.and_then(|bytes| bytes.parse::<u64>().ok()));
+        let Some(bytes) = both.map(|(own, theirs)| own.min(theirs)) else {
+            return Ok(());
+        };
+        // The metadata takes 36 KiB, and one bit for each 4 KiB.
+        let usable = bytes.saturating_sub(bytes / 32768 + (1 << 20)) / 1024;
+        let has_room = self.device.kib().is_some_and(|kib| kib < usable);
+        if state.is_in_sync && has_room && self.resized_to.replace(bytes) != Some(bytes) {
+            self.device.resize()?;
+        }
+        Ok(())
     }
 
     fn link(&self, site: &Site, state: &State) -> (String, Link) {
@@ -124,9 +226,34 @@ impl Standby for MirrorCopy {
             (false, false) => Stand::Apart,
         };
         let mut sight = Sight::new(data, stand);
-        if state.is_primary {
+        // A promotion whose connection has broken since its entry waits for another entry.
+        let is_held = self.device.is_leading() && !self.device.is_alone() && !state.is_in_sync;
+        if state.is_primary || is_held && site.holder.as_ref() == Some(&site.me.name) {
+            sight.stand = Stand::Primary;
             sight.links.extend([self.link(site, &state)]);
+        } else if state.is_in_sync && state.disk == Disk::Whole {
+            let link = if state.is_peer_primary {
+                Link::Awaited
+            } else {
+                Link::Current
+            };
+            sight
+                .links
+                .extend(self.linked(site).map(|peer| (peer.name.clone(), link)));
         }
+        // A failed reading must not keep the loss of the peer from being recorded.
+        if data == Data::Whole
+            && !state.is_suspended
+            && !is_held
+            && let Ok((generations, bytes)) = self.read(state)
+        {
+            let starts = generations.into_iter().map(|name| (name, 0));
+            sight.lineage = Some(Lineage::new(0, starts.collect(), 0));
+            sight
+                .facts
+                .set("bytes", bytes.unwrap_or_default().to_string());
+        }
+        self.examine(site, &state, &mut sight);
         let size = self.device.kib().filter(|_| state.is_sync_target);
         sight.filled = size.and_then(|size| {
             let filled = size.saturating_sub(state.out_of_sync_kib) * 1000;
@@ -135,36 +262,43 @@ impl Standby for MirrorCopy {
         Ok(sight)
     }
 
-    /// The volume is empty, so whatever it holds is as good as any other first content. A generation
-    /// identifier says so, and makes this copy the source of the first synchronisation.
+    fn refresh(&mut self, _: bool) -> Outcome {
+        (self.read, self.has_searched) = (None, false);
+        Ok(())
+    }
+
+    /// The volume is empty, so whatever it holds is as good as any other first content.
     fn create(&mut self, site: &Site, progress: &mut Progress<'_>) -> Outcome {
         progress("creates the mirror", None)?;
         if !self.seed.exists() {
             volume::is_empty(&self.device.settings.volume)?;
             files::keep(&self.seed, "")?;
         }
-        self.empty()?;
-        let random = || crate::host::random::random_u32().map_err(|why| Trouble(why.to_string()));
-        // The lowest bit would mean "primary", and small numbers have meanings of their own.
-        let generation = format!("{:08X}{:08X}", random()? | 1, random()? & !1);
-        self.device
-            .meta(&["set-gi", &format!("{generation}:0:0:0:1:1")])?;
-        self.up(site)
+        self.empty(true)?;
+        self.begin_generation(site)
     }
 
     fn follow(&mut self, site: &Site, source: &Source<'_>, _: &mut Progress<'_>) -> Outcome {
         self.device.resign()?;
-        let is_void = self.failed.exists() || self.seed.exists();
+        let is_superseded = self.is_superseded(site);
+        let is_void = self.failed.exists() || self.seed.exists() || source.is_void || is_superseded;
         if is_void || self.device.state()?.disk == Disk::Detached {
             self.device.down()?;
             if is_void || volume::content(&self.device.settings.volume)? != Content::Mirror {
-                self.empty()?;
+                self.empty(is_void)?;
                 files::forget(&self.seed)?;
+            }
+            if is_superseded {
+                files::keep(&self.filled, "")?;
             }
             self.up(site)?;
         }
         let (me, peer) = (self.address(&site.me)?, self.address(source.peer)?);
-        self.device.connect(me, peer, true)
+        self.device.connect(me, peer, true, site.has_level_three)
+    }
+
+    fn continue_with(&mut self, _: &Site, _: &Source<'_>) -> Outcome {
+        self.device.resign()
     }
 
     fn part(&mut self, _: &Site) -> Outcome {
@@ -186,20 +320,28 @@ impl Standby for MirrorCopy {
         Ok(())
     }
 
-    fn prepare(&mut self, site: &Site, is_forced: bool) -> Outcome {
-        if is_forced && self.failed.exists() {
+    fn prepare(&mut self, site: &Site, promotion: &Promotion<'_>) -> Outcome {
+        if promotion.is_restored {
+            // The bitmap does not know what the restore has changed.
+            self.empty(true)?;
+            self.begin_generation(site)?;
+        } else if promotion.is_forced && self.failed.exists() {
             self.device.down()?;
             files::forget(&self.failed)?;
             self.up(site)?;
         }
         files::forget(&self.seed)?;
         self.device.lead()?;
-        self.device.set_alone(true)
+        self.device.set_alone(promotion.awaited.is_empty())
     }
 
     /// A primary connects only while the record does not name its peer.
     fn tend(&mut self, site: &Site) -> Outcome {
         let state = self.device.state()?;
+        if !state.is_primary {
+            return Ok(());
+        }
+        self.grow(site, &state)?;
         let is_stuck = state.is_suspended && self.device.is_alone();
         let since = self.suspended_since.take().unwrap_or_else(Instant::now);
         self.suspended_since = is_stuck.then_some(since);
@@ -218,7 +360,7 @@ impl Standby for MirrorCopy {
             .is_none_or(|at| at.elapsed() > CONNECT_AGAIN);
         if is_due && !self.device.state()?.has_network {
             self.connected_at = Some(Instant::now());
-            self.device.connect(me, peer, false)?;
+            self.device.connect(me, peer, false, site.has_level_three)?;
         }
         Ok(())
     }

@@ -101,7 +101,37 @@ impl Device {
         self.meta(&["apply-al"])?;
         let volume = self.settings.volume.to_string_lossy();
         let disks = [&volume, &volume, "internal"];
-        self.of_minor("attach", &[&disks[..], &DISK_OPTIONS].concat())
+        self.of_minor("attach", &[&disks[..], &DISK_OPTIONS].concat())?;
+        self.note_size();
+        Ok(())
+    }
+
+    /// Has DRBD remember where the metadata is, so that [`Self::find_metadata`] can.
+    fn note_size(&self) {
+        let _has_no_folder_for_it = self.of_minor("check-resize", &[]);
+    }
+
+    /// Moves the metadata to the end of a detached volume that has grown.
+    pub(super) fn find_metadata(&self) {
+        let _has_none = self.meta(&["check-resize"]);
+    }
+
+    /// Takes up the room that both volumes have now.
+    pub(super) fn resize(&self) -> Outcome {
+        self.of_minor("resize", &[]).inspect(|()| self.note_size())
+    }
+
+    /// The generation identifiers of an attached device, the oldest first, without their role bits.
+    pub(super) fn generations(&self) -> Result<Vec<u64>, Trouble> {
+        let minor = self.settings.minor.to_string();
+        let text = tool::quick(tool::command("drbdsetup").args(["get-gi", &minor]))?;
+        let numbers = text.trim().split(':').take(4);
+        let numbers = numbers.map(|number| u64::from_str_radix(number, 16).ok());
+        let numbers: Option<Vec<u64>> = numbers.collect();
+        let numbers =
+            numbers.ok_or_else(|| Trouble(format!("drbdsetup get-gi prints {text:?}")))?;
+        let names = numbers.into_iter().rev().map(|number| number & !1);
+        Ok(names.filter(|name| *name != 0).collect())
     }
 
     /// The kernel names the resource for `fence-peer`, and the minor for other handlers.
@@ -168,11 +198,19 @@ resource {name} {{
     }
 
     /// Begins to connect. A standby gives up its own changes if both copies have some.
-    pub(super) fn connect(&self, me: IpAddr, peer: IpAddr, is_standby: bool) -> Outcome {
+    /// Both sides have to agree on whether the mirror `can_verify`.
+    pub(super) fn connect(
+        &self,
+        me: IpAddr,
+        peer: IpAddr,
+        is_standby: bool,
+        can_verify: bool,
+    ) -> Outcome {
         let (me, peer) = (self.endpoint(me), self.endpoint(peer));
         files::put(&self.file("link"), &format!("{me} {peer}"))?;
         let mut words = vec!["connect", &self.settings.name, &me, &peer];
         words.extend(NET_OPTIONS);
+        words.extend(can_verify.then_some("--verify-alg=crc32c"));
         words.extend(is_standby.then_some("--discard-my-data"));
         self.setup(&words)
     }
@@ -211,6 +249,10 @@ resource {name} {{
     /// From now on `fence-peer` waits for an answer, instead of failing at once.
     pub(super) fn lead(&self) -> Outcome {
         files::put(&self.file("leads"), "")
+    }
+
+    pub(super) fn is_leading(&self) -> bool {
+        self.file("leads").exists()
     }
 
     /// From now on `fence-peer` fails, so suspended writes stay suspended.

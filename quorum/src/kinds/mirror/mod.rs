@@ -11,6 +11,8 @@
 //! Invariants:
 //! * a primary that loses its peer suspends its writes until the file `alone` exists, and the service
 //!   makes that file only after an entry without the peer;
+//! * two current copies stay connected over a move or a restart, and the entry of that start keeps
+//!   both;
 //! * `primary --force` is used only for a copy that an operator has chosen;
 //! * every disconnect is forced, because a polite one makes DRBD call a current copy outdated.
 
@@ -62,7 +64,12 @@ impl Kind for Mirror {
     fn start(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
         let device = self.device()?;
         let is_outdated = device.state()?.disk == Disk::Outdated;
-        device.promote(is_outdated && gate::is_forced(folder(&self.place)?))
+        let promoted = device.promote(is_outdated && gate::is_forced(folder(&self.place)?));
+        // Nothing above the mirror has started, so nothing was written.
+        if promoted.is_err() {
+            gate::note_unstarted(folder(&self.place)?)?;
+        }
+        promoted
     }
 
     fn check(&mut self, _thorough: bool) -> Outcome {

@@ -18,6 +18,8 @@ pub(super) struct Settings {
     pub(super) name: String,
     /// It was made by somebody else, and is taken over.
     pub(super) is_adopted: bool,
+    /// The node whose volume had the data when the mirror was created again.
+    pub(super) from: Option<String>,
     pub(super) volume: PathBuf,
     pub(super) minor: u16,
     pub(super) port: u16,
@@ -55,6 +57,7 @@ impl Settings {
         Ok(Self {
             name: adopted.cloned().unwrap_or_else(|| format!("qctl-{minor}")),
             is_adopted: adopted.is_some(),
+            from: place.parameters.get("from").cloned(),
             volume: volume.into(),
             minor,
             port: port.map_or(FIRST_PORT + minor, NonZeroU16::get),

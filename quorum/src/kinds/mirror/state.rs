@@ -47,6 +47,20 @@ pub(super) fn of(minor: u16) -> Result<Option<State>, Trouble> {
     parse(&text, minor)
 }
 
+/// What is wrong with the program that the kernel calls when a peer is lost.
+pub(super) fn helper_fault() -> Option<String> {
+    const PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
+    let helper = files::read(Path::new(PARAMETER))?;
+    let helper = Path::new(helper.trim());
+    (!helper.ends_with("drbdadm") || !helper.exists()).then(|| {
+        format!(
+            "DRBD's usermode_helper is {}, so writes would hang after the loss of a node: echo \
+             /sbin/drbdadm >{PARAMETER}, and correct it in /etc/modprobe.d",
+            helper.display()
+        )
+    })
+}
+
 fn parse(text: &str, minor: u16) -> Result<Option<State>, Trouble> {
     if !text.starts_with("version: 8.4.") {
         let found = text.lines().next().unwrap_or("no version");

@@ -59,16 +59,27 @@ fn read(volume: &Path) -> io::Result<(Content, u64)> {
     Ok((Content::Other(found.join(" and ")), bytes))
 }
 
+/// The size of a volume.
+pub(super) fn bytes(volume: &Path) -> Option<u64> {
+    File::open(volume).ok()?.seek(SeekFrom::End(0)).ok()
+}
+
+fn is_unused(volume: &Path) -> Outcome {
+    match in_use::claimed(volume, 1).map_err(files::at(volume))? {
+        Some(by) => Err(Trouble(format!("{} is in use: {by}", volume.display()))),
+        None => Ok(()),
+    }
+}
+
 /// Refuses a volume that is in use or holds anything.
 pub(super) fn is_empty(volume: &Path) -> Outcome {
     let name = volume.display();
-    if let Some(by) = in_use::claimed(volume, 1).map_err(files::at(volume))? {
-        return Err(Trouble(format!("{name} is in use: {by}")));
-    }
+    is_unused(volume)?;
     match content(volume)? {
         Content::Nothing => Ok(()),
         Content::Mirror => Err(Trouble(format!(
-            "{name} is part of another DRBD mirror. To take a running one over: --mirror drbd:NAME:/MOUNT"
+            "{name} is part of another DRBD mirror. To take a running one over: --mirror \
+             drbd:NAME:/MOUNT. To keep the data of a deleted group: --from NODE"
         ))),
         Content::Other(what) => Err(Trouble(format!(
             "{name} holds {what}. If nobody needs that: blkdiscard --zeroout --force {name}"
@@ -128,7 +139,15 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
             ))),
         };
     }
-    is_empty(volume)?;
+    let is_source = settings.from.as_ref().map(|from| *from == place.node);
+    match (is_source, content(volume)?) {
+        (Some(_), Content::Mirror) => is_unused(volume)?,
+        (Some(true), Content::Nothing | Content::Other(_)) => {
+            let why = format!("{} holds no data of an earlier mirror", volume.display());
+            return Err(Trouble(why));
+        }
+        (Some(false) | None, _) => is_empty(volume)?,
+    }
     if state.is_some() {
         let why = format!("/dev/drbd{minor} exists already: choose another minor");
         return Err(Trouble(why));
@@ -144,6 +163,7 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     }
     Ok(Survey {
         bytes: Some(bytes),
+        is_source,
         ..Survey::default()
     })
 }

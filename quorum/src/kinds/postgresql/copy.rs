@@ -1,40 +1,41 @@
 //! The standby part of PostgreSQL.
 
-use super::links::{self, Links, QUERY_MAX};
-use super::refill::{self, READY_WITHIN, Refill, control};
-use super::server::{Purpose, ROLE, Running, Server, quoted};
+use super::audit::Audit;
+use super::following::Following;
+use super::history::{self, Control};
+use super::links::{Links, QUERY_MAX, STRANGER, Waiting};
+use super::primary::STANDBY_STOP_MAX;
+use super::refill::{self, Refill};
+use super::server::{Purpose, Running, Server};
 use super::session::Session;
 use super::settings::Settings;
+use super::setup::Setup;
+use super::wal::Point;
 use crate::kinds::standby::{
-    Progress, Sight, Site, Source, Stand, Standby, Survey, files, folder, tool,
+    Progress, Promotion, Sight, Site, Source, Stand, Standby, Survey, folder,
 };
 use crate::kinds::{Outcome, Place, Trouble};
-use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum_core::copies::Data;
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// A standby that has received nothing for this long is set up anew.
-const STREAMS_WITHIN: Duration = Duration::from_secs(15);
-/// A standby's last restartpoint may take this long, and a promotion waits for it.
-const STOP_MAX: Duration = Duration::from_secs(5);
-/// The administrator's `pg_hba.conf` is read this often.
-const ADMIT_EVERY: Duration = Duration::from_secs(1);
-const IDENTIFIER: &str = "Database system identifier";
-const RECEIVER: &str = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming' AND latest_end_lsn IS NOT NULL;";
+/// A server that somebody else has started gets this long to stop cleanly.
+const STRANGER_STOP_MAX: Duration = Duration::from_secs(30);
 
 pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
     Ok(Box::new(DatabaseCopy {
         server: Server::new(&Settings::new(&place)?, folder(&place)?)?,
+        resource: place.resource,
         partial: notes.join("partial"),
+        notes,
         session: None,
         links: Links::default(),
-        receiver: None,
-        streamed_at: Instant::now(),
-        tries_in_vain: 0,
-        admitted_at: Instant::now(),
+        known: None,
+        following: Following::default(),
+        audit: Audit::default(),
     }))
 }
 
@@ -48,16 +49,25 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     if refill::entries(&settings.data)?.is_empty() {
         return Ok(Survey::default());
     }
-    if !settings.data.join("PG_VERSION").exists() {
+    if !server.file("PG_VERSION").exists() {
         return Err(refill::no_database(&settings.data));
     }
-    if !refill::entries(&settings.data.join("pg_tblspc"))?.is_empty() {
-        return Err(Trouble(
-            "a database with tablespaces cannot be replicated".into(),
-        ));
+    let refused = |why: &str| Err(Trouble(format!("a database {why} cannot be replicated")));
+    if !refill::entries(&server.file("pg_tblspc"))?.is_empty() {
+        return refused("with tablespaces");
+    }
+    if server.file("pg_wal").is_symlink() {
+        return refused("whose pg_wal is a link");
+    }
+    if server
+        .config()
+        .get("wal_level")
+        .is_some_and(|level| level == "minimal")
+    {
+        return refused("with wal_level = minimal");
     }
     Ok(Survey {
-        holds: Some(format!("the database {}", control(&server, IDENTIFIER)?)),
+        holds: Some(format!("the database {}", Control::read(&server)?.identity)),
         ..Survey::default()
     })
 }
@@ -70,32 +80,45 @@ fn stranger(server: &Server, running: &Running) -> Trouble {
     ))
 }
 
-struct DatabaseCopy {
-    server: Server,
-    partial: PathBuf,
+/// What was last read of the data directory.
+pub(super) struct Known {
+    /// The server that ran then, or else the identity and the time of the control file.
+    version: Result<Pid, (u64, i64, i64)>,
+    pub(super) control: Control,
+    pub(super) end: Option<Point>,
+}
+
+pub(super) struct DatabaseCopy {
+    pub(super) server: Server,
+    pub(super) resource: String,
+    /// The folder of its durable notes.
+    pub(super) notes: PathBuf,
+    pub(super) partial: PathBuf,
     /// With the server that it leads to.
-    session: Option<(Pid, Session)>,
-    links: Links,
-    /// The receiving process at the last look.
-    receiver: Option<String>,
-    streamed_at: Instant,
-    /// How often it was started as a standby since it last received anything.
-    tries_in_vain: u32,
-    admitted_at: Instant,
+    pub(super) session: Option<(Pid, Session)>,
+    pub(super) links: Links,
+    known: Option<Known>,
+    pub(super) following: Following,
+    pub(super) audit: Audit,
 }
 
 impl DatabaseCopy {
-    fn refill(&self) -> Refill<'_> {
+    pub(super) fn refill(&self) -> Refill<'_> {
         Refill {
             server: &self.server,
             partial: &self.partial,
         }
     }
 
-    fn data(&self) -> Data {
+    pub(super) const fn setup<'a>(&'a self, site: &'a Site) -> Setup<'a> {
+        let server = &self.server;
+        Setup { server, site }
+    }
+
+    pub(super) fn data(&self) -> Data {
         if self.partial.exists() {
             Data::Partial
-        } else if self.server.settings.data.join("PG_VERSION").exists() {
+        } else if self.server.file("PG_VERSION").exists() {
             Data::Whole
         } else {
             Data::Empty
@@ -103,7 +126,7 @@ impl DatabaseCopy {
     }
 
     /// Does something with a session, which is kept unless that fails.
-    fn with<T>(
+    pub(super) fn with<T>(
         &mut self,
         running: &Running,
         act: impl FnOnce(&mut Session, &mut Links) -> Result<T, Trouble>,
@@ -120,105 +143,137 @@ impl DatabaseCopy {
         Ok(done)
     }
 
-    fn look_at_primary(&mut self, site: &Site, running: &Running) -> Result<Sight, Trouble> {
-        if !running.is_ready {
-            return Err(Trouble("PostgreSQL is starting or stopping".into()));
-        }
-        let config = files::read(&self.server.folder.join("postgresql.conf")).unwrap_or_default();
-        let written = links::nodes_in(config.lines().next_back().unwrap_or_default());
-        let found = self.with(running, |session, links| links.look(session, &written))?;
-        let name = |number| {
-            let peer = site.peers.iter().find(|peer| peer.number == number);
-            peer.map_or_else(|| format!("node {number}"), |peer| peer.name.clone())
+    pub(super) fn ask(&mut self, running: &Running, sql: &str) -> Result<Vec<String>, Trouble> {
+        self.with(running, |session, _| session.ask(sql, QUERY_MAX))
+    }
+
+    /// The control file, which is read again only when the data may be another.
+    pub(super) fn known(&mut self, running: Option<&Running>) -> Result<&mut Known, Trouble> {
+        let version = running.map(|running| running.pid).ok_or_else(|| {
+            let file = self.server.file("global/pg_control").metadata();
+            file.map_or((0, 0, 0), |file| {
+                (file.ino(), file.ctime(), file.ctime_nsec())
+            })
+        });
+        let known = match self.known.take().filter(|known| known.version == version) {
+            Some(known) => known,
+            None => Known {
+                version,
+                control: Control::read(&self.server)?,
+                end: None,
+            },
         };
-        let mut sight = Sight::new(self.data(), Stand::Primary);
-        sight.links = found
-            .into_iter()
-            .map(|(node, link)| (name(node), link))
-            .collect();
-        Ok(sight)
+        Ok(self.known.insert(known))
     }
 
-    /// A standby that cannot stream counts as apart, so that it is set up anew.
-    fn look_at_standby(&mut self, running: &Running) -> Result<Sight, Trouble> {
-        let mut within = READY_WITHIN;
-        if running.is_ready {
-            files::forget(&self.partial)?;
-            let rows = self.with(running, |session, _| session.ask(RECEIVER, QUERY_MAX));
-            let receiver = rows.ok().and_then(|mut rows| rows.pop());
-            // A receiver whose log is gone from the primary ends at once, again and again.
-            if receiver.is_some() && receiver == self.receiver {
-                (self.streamed_at, self.tries_in_vain) = (Instant::now(), 0);
+    /// The control file and the end of the log. `replayed` is how far a running standby has come.
+    pub(super) fn extent(
+        &mut self,
+        running: Option<&Running>,
+        replayed: Option<u64>,
+    ) -> Result<(Control, Point), Trouble> {
+        let known = self.known(running)?;
+        let (control, before) = (known.control.clone(), known.end);
+        let end = match (before, running) {
+            (Some(end), None) => end,
+            _ => {
+                let timeline = before.map_or(0, |end| end.timeline);
+                let position = before.map(|end| end.position).max(replayed);
+                let reached = position.map(|position| Point { position, timeline });
+                control.end(&self.server, reached)
             }
-            (self.receiver, within) = (receiver, STREAMS_WITHIN);
+        };
+        if let Some(known) = &mut self.known {
+            known.end = Some(end);
         }
-        if self.streamed_at.elapsed() < within || self.is_replaying(running) {
-            return Ok(Sight::new(self.data(), Stand::Standby));
+        Ok((control, end))
+    }
+
+    fn look_at_data(&mut self, site: &Site) -> Sight {
+        self.session = None;
+        self.notice_end();
+        if self.partial.exists() && self.refill().is_replaced() {
+            let _is_tried_again = self.refill().forget_mixture();
         }
-        self.server.stop(Purpose::STANDBY, STOP_MAX)?;
-        Ok(Sight::new(self.data(), Stand::Apart))
+        let mut sight = Sight::new(self.data(), Stand::Apart);
+        sight.flaw = self.following.ended.clone();
+        if sight.data != Data::Whole {
+            return sight;
+        }
+        match self.extent(None, None) {
+            Ok((control, end)) => {
+                sight.lineage = Some(control.lineage(&self.server, end));
+                sight.timeline = Some(end.timeline);
+            }
+            Err(Trouble(why)) => sight.flaw = Some(why),
+        }
+        if history::is_backup(&self.server) && site.has_record {
+            sight.flaw = Some("a backup has been put in its place".into());
+        }
+        sight
     }
 
-    /// A standby asks its primary for more only when it has replayed its own log.
-    fn is_replaying(&mut self, running: &Running) -> bool {
-        let sql = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'startup' \
-            AND wait_event IS DISTINCT FROM 'RecoveryRetrieveRetryInterval' \
-            AND wait_event IS DISTINCT FROM 'RecoveryWalStream';";
-        let rows = self.with(running, |session, _| session.ask(sql, QUERY_MAX));
-        rows.is_ok_and(|rows| rows == ["1"])
+    /// The running server, if it is a standby that the cluster has started.
+    pub(super) fn standby(&self) -> Option<Running> {
+        let running = self.server.running();
+        running.filter(|one| self.server.is_noted(one, Purpose::STANDBY))
     }
 
-    /// The connection string for the primary. The password is in a file.
-    fn connection(&self, source: &Source<'_>) -> Result<String, Trouble> {
-        let Server {
-            settings, folder, ..
-        } = &self.server;
-        let passwords = folder.join("pgpass");
-        let line = format!("*:*:*:{ROLE}:{}\n", source.key);
-        files::put_for(&passwords, &line, self.server.uid())?;
-        Ok(format!(
-            "host={} port={} user={ROLE} dbname=postgres passfile={} connect_timeout=3 \
-             keepalives_idle=3 keepalives_interval=1 tcp_user_timeout=10000",
-            source.peer.address(settings.network)?,
-            settings.port,
-            quoted(&passwords.to_string_lossy())
-        ))
+    pub(super) fn stop_standby(&mut self) -> Outcome {
+        (self.session, self.following.process) = (None, None);
+        self.server.stop(Purpose::STANDBY, STANDBY_STOP_MAX)
     }
 
-    fn ask_primary(
-        &self,
-        to: &str,
-        sql: &str,
-        progress: &mut Progress<'_>,
-    ) -> Result<String, Trouble> {
-        let mut command = self.server.command("psql")?;
-        command.args(["-XAtqw", "-d", to, "-c", sql]);
-        let answer = tool::run(&mut command, &mut |_| progress("asks the primary", None))?;
-        Ok(answer.trim().to_owned())
+    /// What commits wait for when the record may rely on these nodes.
+    pub(super) fn waiting(site: &Site, nodes: &BTreeSet<String>, acks: Option<usize>) -> Waiting {
+        let is_strict = nodes.is_empty() && site.is_strict;
+        let peers = site.peers.iter().filter(|peer| match is_strict {
+            true => !peer.is_asynchronous,
+            false => nodes.contains(&peer.name),
+        });
+        let mut nodes: BTreeSet<u8> = peers.map(|peer| peer.number).collect();
+        if is_strict && nodes.is_empty() {
+            nodes.insert(STRANGER);
+        }
+        Waiting {
+            nodes,
+            acks: acks.or(is_strict.then_some(1)),
+            is_strict,
+        }
     }
 }
 
 impl Standby for DatabaseCopy {
     fn look(&mut self, site: &Site) -> Result<Sight, Trouble> {
-        let Some(running) = self.server.running() else {
-            self.session = None;
-            return Ok(Sight::new(self.data(), Stand::Apart));
-        };
-        let is_primary = self.server.is_noted(&running, Purpose::PRIMARY);
-        if !is_primary && !self.server.is_noted(&running, Purpose::STANDBY) {
-            return Err(stranger(&self.server, &running));
-        }
-        if self.admitted_at.elapsed() > ADMIT_EVERY {
-            self.admitted_at = Instant::now();
-            // A file that is being edited must not keep the cluster from noticing a lost standby.
-            if self.server.admit(site) == Ok(true) {
-                let _has_ended = kill(running.pid, Signal::SIGHUP);
+        let mut sight = match self.server.running() {
+            None => self.look_at_data(site),
+            Some(running) if self.server.is_noted(&running, Purpose::PRIMARY) => {
+                self.look_at_primary(site, &running)?
             }
+            Some(running) if self.server.is_noted(&running, Purpose::STANDBY) => {
+                self.look_at_standby(site, &running)?
+            }
+            Some(running) => return Err(stranger(&self.server, &running)),
+        };
+        self.hand_over_log(site, &mut sight);
+        Ok(sight)
+    }
+
+    fn starts_closed(&self) -> bool {
+        true
+    }
+
+    fn refresh(&mut self, is_wanted: bool) -> Outcome {
+        let running = self.server.running();
+        if running.is_none() {
+            self.known = None;
         }
-        match is_primary {
-            true => self.look_at_primary(site, &running),
-            false => self.look_at_standby(&running),
-        }
+        let is_ours = |one: &Running| {
+            let mut notes = [Purpose::PRIMARY, Purpose::STANDBY].into_iter();
+            notes.any(|note| self.server.is_noted(one, note))
+        };
+        let stranger = running.filter(|one| is_wanted && !is_ours(one));
+        stranger.map_or(Ok(()), |one| self.server.end(&one, STRANGER_STOP_MAX))
     }
 
     fn create(&mut self, _: &Site, progress: &mut Progress<'_>) -> Outcome {
@@ -226,82 +281,59 @@ impl Standby for DatabaseCopy {
     }
 
     fn follow(&mut self, site: &Site, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
-        let to = self.connection(source)?;
-        let sql = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery()";
-        let theirs = self.ask_primary(&to, sql, progress)?;
-        if theirs.is_empty() {
-            return Err(Trouble(format!("{} is not promoted yet", source.peer.name)));
-        }
-        let is_whole = self.data() == Data::Whole;
-        if is_whole && control(&self.server, IDENTIFIER)? != theirs {
-            return Err(Trouble(format!(
-                "{} holds another database than the one on {}: move it away",
-                self.server.settings.data.display(),
-                source.peer.name
-            )));
-        }
-        // A first try can fail because the primary went away. A second rewind can find more.
-        let mut is_rewound = is_whole && !source.anew && self.tries_in_vain < 2;
-        if is_rewound {
-            // Until its first checkpoint the primary's control file names the old timeline.
-            self.ask_primary(&to, "CHECKPOINT", progress)?;
-            self.server.configure(&BTreeSet::new())?;
-            self.server.admit(site)?;
-            is_rewound = self.refill().rewind(&to, progress).is_ok();
-        }
-        if !is_rewound {
-            self.refill().copy(&to, progress)?;
-            self.tries_in_vain = 0;
-        }
-        self.server.configure(&BTreeSet::new())?;
-        self.server.admit(site)?;
-        let name = links::name(site.me.number);
-        let to = format!("{to} application_name={name} options='-c wal_sender_timeout=5s'");
-        let process = self.server.start(&Purpose::Standby(to), None)?;
-        (self.streamed_at, self.tries_in_vain) = (Instant::now(), self.tries_in_vain + 1);
-        while self.server.running().is_none() {
-            // A server that cannot start says nothing against its data.
-            process.lives().inspect_err(|_| self.tries_in_vain = 0)?;
-            std::thread::sleep(Duration::from_millis(10));
+        self.make_fit(site, source, progress)?;
+        self.attach(site, source)
+    }
+
+    fn continue_with(&mut self, site: &Site, source: &Source<'_>) -> Outcome {
+        self.has_room()?;
+        self.retire_as_primary(source)?;
+        self.attach(site, source)
+    }
+
+    /// A primary that has lost its group is ended by its monitor.
+    fn part(&mut self, site: &Site) -> Outcome {
+        self.following.tries_in_vain = 0;
+        self.detach(site)
+    }
+
+    fn rest(&mut self) -> Outcome {
+        self.following.ended = None;
+        self.stop_standby()
+    }
+
+    fn wait_for(&mut self, site: &Site, nodes: &BTreeSet<String>) -> Outcome {
+        self.set_waiting(site, &Self::waiting(site, nodes, None))
+    }
+
+    fn wait_for_any(&mut self, site: &Site, nodes: &BTreeSet<String>, acks: usize) -> Outcome {
+        self.set_waiting(site, &Self::waiting(site, nodes, Some(acks)))
+    }
+
+    fn prepare(&mut self, site: &Site, promotion: &Promotion<'_>) -> Outcome {
+        self.prepare_start(site, promotion)
+    }
+
+    fn open(&mut self, site: &Site) -> Outcome {
+        self.open_primary(site)
+    }
+
+    /// `strict` can change while no standby is awaited.
+    fn tend(&mut self, site: &Site) -> Outcome {
+        let written = self.setup(site).waiting();
+        let alone = Self::waiting(site, &BTreeSet::new(), None);
+        if written.awaited().is_empty() && written != alone {
+            self.set_waiting(site, &alone)?;
         }
         Ok(())
     }
 
-    /// A primary that has lost its group is ended by its monitor.
-    fn part(&mut self, _: &Site) -> Outcome {
-        (self.session, self.tries_in_vain) = (None, 0);
-        self.server.stop(Purpose::STANDBY, STOP_MAX)
-    }
-
-    fn wait_for(&mut self, site: &Site, nodes: &BTreeSet<String>) -> Outcome {
-        let peers = site.peers.iter().filter(|peer| nodes.contains(&peer.name));
-        let numbers: BTreeSet<u8> = peers.map(|peer| peer.number).collect();
-        self.server.configure(&numbers)?;
-        self.links = Links::default();
-        let Some(running) = self.server.running() else {
-            return Ok(());
-        };
-        let _has_ended = kill(running.pid, Signal::SIGHUP);
-        let (wanted, began) = ([links::setting(&numbers)], Instant::now());
-        self.with(&running, |session, _| {
-            while session.ask("SHOW synchronous_standby_names;", QUERY_MAX)? != wanted {
-                if began.elapsed() > QUERY_MAX {
-                    return Err(Trouble(
-                        "PostgreSQL does not take the cluster's synchronous_standby_names. Its log \
-                         names an error in the configuration, or else: ALTER SYSTEM RESET \
-                         synchronous_standby_names"
-                            .into(),
-                    ));
-                }
-                std::thread::sleep(Duration::from_millis(5));
-            }
-            Ok(())
-        })
-    }
-
-    fn prepare(&mut self, site: &Site, _: bool) -> Outcome {
-        self.refill().tidy()?;
-        self.server.configure(&BTreeSet::new())?;
-        self.server.admit(site).map(drop)
+    /// The data stays, and a server that somebody starts on it waits for no standby.
+    fn retire(&mut self, site: &Site) -> Outcome {
+        self.stop_standby()?;
+        if self.data() == Data::Whole {
+            self.setup(site).write_altered(None, None)?;
+        }
+        Ok(())
     }
 }

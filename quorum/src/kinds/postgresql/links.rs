@@ -2,9 +2,11 @@
 //!
 //! A new `synchronous_standby_names` does not take effect at once. Commits begin to wait when the
 //! checkpointer has read it, and a sender that has not read it releases commits by the old one. So a
-//! standby is current only when it has flushed a position that was taken after all of them have.
+//! standby is current only when it has flushed and replayed a position that was taken after all of
+//! them have.
 
 use super::session::Session;
+use super::wal::Sizes;
 use crate::kinds::Trouble;
 use crate::kinds::standby::files;
 use quorum_core::copies::Link;
@@ -15,10 +17,15 @@ use std::time::Duration;
 pub(super) const QUERY_MAX: Duration = Duration::from_secs(3);
 /// Commits begin to wait for a standby when it is at most this many bytes behind.
 const LAG_MAX: u64 = 16 << 20;
-const QUERY: &str = "SELECT pg_is_in_recovery(), current_setting('synchronous_standby_names'), \
-    CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() - '0/0' END; \
-    SELECT application_name, state, sync_state, flush_lsn - '0/0', reply_time \
-    FROM pg_stat_replication WHERE usename = 'qctl_replication' AND application_name ~ '^qctl_[0-9]+$';";
+const QUERY: &str = "SELECT current_setting('synchronous_standby_names'), \
+    pg_current_wal_insert_lsn() - '0/0', pg_current_wal_flush_lsn() - '0/0'; \
+    SELECT application_name, \
+    CASE WHEN flush_lsn > pg_current_wal_flush_lsn() THEN 'ahead' ELSE state END, \
+    sync_state, flush_lsn - '0/0', replay_lsn - '0/0', reply_time FROM pg_stat_replication \
+    WHERE usename = 'qctl_replication' AND application_name ~ '^qctl_[0-9]+$' \
+    AND pid IN (SELECT pid FROM pg_stat_activity WHERE datname IS NULL);";
+/// Stands for a standby that commits wait for, and that is none of the cluster's.
+pub(super) const STRANGER: u8 = 0;
 const CHECKPOINTER: &str = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer' \
     AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay');";
 
@@ -27,13 +34,65 @@ pub(super) fn name(node: u8) -> String {
     format!("qctl_{node}")
 }
 
-/// The value of `synchronous_standby_names` with which commits wait for all of these nodes.
-pub(super) fn setting(nodes: &BTreeSet<u8>) -> String {
-    if nodes.is_empty() {
-        return String::new();
+/// Which standbys commits wait for.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Waiting {
+    pub(super) nodes: BTreeSet<u8>,
+    /// Any so many of them are enough.
+    pub(super) acks: Option<usize>,
+    /// The record promises nothing of these nodes, and one of them has to confirm all the same.
+    pub(super) is_strict: bool,
+}
+
+impl Waiting {
+    const STRICT: &str = " # strict";
+
+    pub(super) fn for_all(nodes: BTreeSet<u8>) -> Self {
+        Self {
+            nodes,
+            ..Self::default()
+        }
     }
-    let names: Vec<String> = nodes.iter().copied().map(name).collect();
-    format!("FIRST {} ({})", names.len(), names.join(", "))
+
+    /// The value of `synchronous_standby_names`.
+    pub(super) fn setting(&self) -> String {
+        let names: Vec<String> = self.nodes.iter().copied().map(name).collect();
+        let (count, names) = (names.len(), names.join(", "));
+        match self.acks {
+            _ if count == 0 => String::new(),
+            Some(acks) => format!("ANY {acks} ({names})"),
+            None => format!("FIRST {count} ({names})"),
+        }
+    }
+
+    /// The line in the configuration.
+    pub(super) fn line(&self) -> String {
+        let remark = if self.is_strict { Self::STRICT } else { "" };
+        format!("synchronous_standby_names = '{}'{remark}\n", self.setting())
+    }
+
+    pub(super) fn of_line(line: &str) -> Self {
+        let acks = line
+            .split_once("ANY ")
+            .and_then(|(_, rest)| rest.split(' ').next());
+        Self {
+            nodes: nodes_in(line),
+            acks: acks.and_then(|acks| acks.parse().ok()),
+            is_strict: line.ends_with(Self::STRICT),
+        }
+    }
+
+    /// The nodes that the record may rely on.
+    pub(super) fn awaited(&self) -> BTreeSet<u8> {
+        let nodes = self.nodes.iter().filter(|_| !self.is_strict);
+        nodes.copied().collect()
+    }
+
+    /// The names of those of them that are in this text.
+    pub(super) fn among(&self, text: &str) -> String {
+        let both = &self.awaited() & &nodes_in(text);
+        Vec::from_iter(both.into_iter().map(name)).join(",")
+    }
 }
 
 /// The nodes in a text that contains such a value.
@@ -49,6 +108,7 @@ struct Sender {
     is_streaming: bool,
     is_sync: bool,
     flushed: u64,
+    replayed: u64,
     replied_at: String,
 }
 
@@ -56,68 +116,120 @@ struct Sender {
 #[derive(Debug)]
 struct Queried {
     setting: String,
+    /// The end of the last record.
+    inserted: u64,
     flushed: u64,
     senders: BTreeMap<u8, Sender>,
 }
 
-/// What is known since the setting last changed.
+/// How one standby stands.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Standing {
+    pub(super) link: Link,
+    /// How far it has replayed, and how many bytes that is behind the primary.
+    pub(super) replayed: Option<(u64, u64)>,
+}
+
+/// What is known of one primary.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    /// The senders at the first look that found the setting.
+    /// The senders at the first look that found the present setting.
     first: Option<BTreeMap<u8, Sender>>,
-    /// Every commit behind this position waits for all awaited standbys.
-    mark: Option<u64>,
+    /// Every commit behind the first position waits for all awaited standbys. The second was the
+    /// value of `settled` then.
+    mark: Option<(u64, u64)>,
+    /// The end of a record that is flushed. The flushed position itself can lie inside a record,
+    /// which a crash would drop.
+    pub(super) settled: u64,
+    /// The end of a record that was not flushed at the last look.
+    pending: u64,
 }
 
 impl Links {
-    /// How each standby stands. `written` are the nodes in the configuration file.
+    /// The setting has changed.
+    pub(super) fn reset(&mut self) {
+        (self.first, self.mark) = (None, None);
+    }
+
+    /// How each standby stands. A closed primary has had its setting since before its first commit.
     pub(super) fn look(
         &mut self,
         session: &mut Session,
-        written: &BTreeSet<u8>,
-    ) -> Result<BTreeMap<u8, Link>, Trouble> {
-        let is_pending = self.first.is_some() && self.mark.is_none() && !written.is_empty();
-        let has_reloaded = is_pending && is_asleep(&session.ask(CHECKPOINTER, QUERY_MAX)?);
+        written: &Waiting,
+        sizes: Sizes,
+        is_closed: bool,
+    ) -> Result<BTreeMap<u8, Standing>, Trouble> {
+        if is_closed {
+            self.first.get_or_insert_default();
+        }
+        let is_pending = self.first.is_some() && self.mark.is_none() && !written.nodes.is_empty();
+        let has_reloaded =
+            is_closed || is_pending && is_asleep(&session.ask(CHECKPOINTER, QUERY_MAX)?);
         let found = parse(&session.ask(QUERY, QUERY_MAX)?);
-        let found = found.ok_or_else(|| Trouble("PostgreSQL is being promoted".into()))?;
+        let mut found = found.ok_or_else(|| Trouble("PostgreSQL's answer is malformed".into()))?;
+        found.inserted = sizes.before_header(found.inserted);
         Ok(self.judge(&found, written, has_reloaded))
     }
 
     fn judge(
         &mut self,
         found: &Queried,
-        written: &BTreeSet<u8>,
+        written: &Waiting,
         has_reloaded: bool,
-    ) -> BTreeMap<u8, Link> {
-        let is_in_force = found.setting == setting(written);
+    ) -> BTreeMap<u8, Standing> {
+        if self.pending <= found.flushed {
+            self.settled = self.settled.max(self.pending);
+            self.pending = found.inserted;
+        }
+        if found.inserted <= found.flushed {
+            self.settled = found.inserted;
+        }
+        let is_in_force = found.setting == written.setting();
+        let mut awaited = written.awaited();
         if !is_in_force {
-            *self = Self::default();
+            self.reset();
+            // Until the written setting is in force, its release is tried again and again.
+            awaited.extend(nodes_in(&found.setting));
+            if awaited.is_empty() {
+                awaited.insert(STRANGER);
+            }
         } else if let Some(first) = &self.first {
             // A sender reads the configuration before it reads the next reply.
             let has_replied = |node: &u8| {
                 let both = first.get(node).zip(found.senders.get(node));
                 both.is_none_or(|(first, now)| first.replied_at != now.replied_at)
             };
-            if has_reloaded && (written.len() == 1 || written.iter().all(has_replied)) {
-                self.mark.get_or_insert(found.flushed);
+            let is_alone = found.senders.len() == 1 && awaited.len() == 1;
+            if has_reloaded && (is_alone || found.senders.keys().all(has_replied)) {
+                self.mark.get_or_insert((found.flushed, self.settled));
             }
         } else {
             self.first = Some(found.senders.clone());
         }
-        let nodes = written.iter().chain(found.senders.keys());
-        let link = |node: &u8| {
-            let sender = found.senders.get(node).filter(|one| one.is_streaming);
-            let has_all = |one: &Sender| self.mark.is_some_and(|mark| one.flushed >= mark);
-            let link = match (sender, is_in_force && written.contains(node)) {
+        let nodes = awaited.iter().chain(found.senders.keys());
+        let standing = |node: &u8| {
+            let sender = found.senders.get(node);
+            let has_all = |one: &Sender| {
+                let has = |(flushed, settled)| one.flushed >= flushed && one.replayed >= settled;
+                one.is_sync && self.mark.is_some_and(has)
+            };
+            let is_near = |one: &Sender| one.replayed + LAG_MAX >= found.flushed;
+            let link = match (
+                sender.filter(|one| one.is_streaming),
+                awaited.contains(node),
+            ) {
                 (None, true) => Link::Lost,
-                (Some(one), true) if one.is_sync && has_all(one) => Link::Current,
+                (Some(_), true) if !is_in_force => Link::Lost,
+                (Some(one), true) if has_all(one) => Link::Current,
                 (Some(_), true) => Link::Awaited,
-                (Some(one), false) if one.flushed + LAG_MAX >= found.flushed => Link::Ready,
+                (Some(one), false) if is_near(one) => Link::Ready,
                 (_, false) => Link::Apart,
             };
-            (*node, link)
+            let replayed = sender.map(|one| one.replayed).filter(|at| *at > 0);
+            let replayed = replayed.map(|at| (at, found.flushed.saturating_sub(at)));
+            (*node, Standing { link, replayed })
         };
-        nodes.map(link).collect()
+        nodes.map(standing).collect()
     }
 }
 
@@ -133,16 +245,19 @@ fn is_asleep(rows: &[String]) -> bool {
 
 fn parse(rows: &[String]) -> Option<Queried> {
     let (head, rows) = rows.split_first()?;
-    let (setting, flushed) = head.strip_prefix("f|")?.rsplit_once('|')?;
+    let (head, flushed) = head.rsplit_once('|')?;
+    let (setting, inserted) = head.rsplit_once('|')?;
     let mut senders = BTreeMap::new();
     for row in rows {
-        let [name, state, sync, flushed, replied_at] = row.split('|').collect::<Vec<_>>()[..]
+        let [name, state, sync, flushed, replayed, replied_at] =
+            row.split('|').collect::<Vec<_>>()[..]
         else {
             return None;
         };
         let sender = Sender {
             is_streaming: state == "streaming",
-            is_sync: sync == "sync",
+            is_sync: ["sync", "quorum"].contains(&sync),
+            replayed: replayed.parse().unwrap_or_default(),
             flushed: flushed.parse().unwrap_or_default(),
             replied_at: replied_at.to_owned(),
         };
@@ -155,6 +270,7 @@ fn parse(rows: &[String]) -> Option<Queried> {
     }
     Some(Queried {
         setting: setting.to_owned(),
+        inserted: inserted.parse().ok()?,
         flushed: flushed.parse().ok()?,
         senders,
     })
@@ -162,47 +278,77 @@ fn parse(rows: &[String]) -> Option<Queried> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Links, parse};
+    use super::{Links, Waiting, parse};
     use quorum_core::copies::Link::{self, Apart, Awaited, Current, Lost, Ready};
+
+    const OLD: &str = "|900|900";
+    const NEW: &str = "FIRST 1 (qctl_2)|900|900";
+    const LEVEL: &str = "qctl_2|streaming|sync|900|900|x";
 
     fn judge(links: &mut Links, written: &[u8], has_reloaded: bool, rows: &[&str]) -> Vec<Link> {
         let rows: Vec<String> = rows.iter().map(|row| (*row).to_owned()).collect();
-        let written = written.iter().copied().collect();
+        let written = Waiting::for_all(written.iter().copied().collect());
         let links = links.judge(&parse(&rows).unwrap(), &written, has_reloaded);
-        links.into_values().collect()
+        links.into_values().map(|one| one.link).collect()
     }
 
     #[test]
     fn a_standby_is_current_only_behind_a_mark_from_after_the_reload() {
         let links = &mut Links::default();
-        let (old, new) = ("f||900", "f|FIRST 1 (qctl_2)|900");
-        let (behind, level) = ("qctl_2|streaming|sync|800|x", "qctl_2|streaming|sync|900|x");
-        assert_eq!(
-            judge(links, &[], false, &[old, "qctl_2|catchup|async|1|x"]),
-            [Apart]
-        );
-        assert_eq!(judge(links, &[2], true, &[old, level]), [Ready]);
-        assert_eq!(judge(links, &[2], true, &[new, level]), [Awaited]);
-        assert_eq!(judge(links, &[2], false, &[new, level]), [Awaited]);
-        assert_eq!(judge(links, &[2], true, &[new, behind]), [Awaited]);
-        assert_eq!(judge(links, &[2], false, &[new, level]), [Current]);
-        assert_eq!(judge(links, &[2], false, &[new, level, level]), [Lost]);
-        assert_eq!(judge(links, &[2], false, &[new]), [Lost]);
-        assert_eq!(
-            judge(links, &[2], false, &["f|ANY 1 (*)|900", level]),
-            [Ready]
-        );
+        let behind = "qctl_2|streaming|sync|800|800|x";
+        let paused = "qctl_2|streaming|sync|900|800|x";
+        let catching_up = "qctl_2|catchup|async|1|1|x";
+        assert_eq!(judge(links, &[], false, &[OLD, catching_up]), [Apart]);
+        assert_eq!(judge(links, &[], false, &[OLD, LEVEL]), [Ready]);
+        links.reset();
+        assert_eq!(judge(links, &[2], true, &[NEW, LEVEL]), [Awaited]);
+        assert_eq!(judge(links, &[2], false, &[NEW, LEVEL]), [Awaited]);
+        assert_eq!(judge(links, &[2], true, &[NEW, behind]), [Awaited]);
+        assert_eq!(judge(links, &[2], true, &[NEW, paused]), [Awaited]);
+        assert_eq!(judge(links, &[2], false, &[NEW, LEVEL]), [Current]);
+        assert_eq!(judge(links, &[2], false, &[NEW, LEVEL, LEVEL]), [Lost]);
+        assert_eq!(judge(links, &[2], false, &[NEW]), [Lost]);
+    }
+
+    #[test]
+    fn a_setting_that_is_not_in_force_holds_writes_until_it_is() {
+        let links = &mut Links::default();
+        assert_eq!(judge(links, &[], true, &[NEW]), [Lost]);
+        assert_eq!(judge(links, &[2], true, &[OLD, LEVEL]), [Lost]);
+        assert_eq!(judge(links, &[], true, &["ANY 1 (*)|900|900"]), [Lost]);
     }
 
     #[test]
     fn with_two_standbys_each_sender_has_to_read_the_setting() {
         let links = &mut Links::default();
-        let head = "f|FIRST 2 (qctl_2, qctl_3)|9";
-        let (two, three) = ("qctl_2|streaming|sync|9|x", "qctl_3|streaming|sync|9|x");
+        let head = "FIRST 2 (qctl_2, qctl_3)|9|9";
+        let (two, three) = ("qctl_2|streaming|sync|9|9|x", "qctl_3|streaming|sync|9|9|x");
         let (later_two, later_three) = (two.replace('x', "y"), three.replace('x', "y"));
         let mut look = |two: &str, three: &str| judge(links, &[2, 3], true, &[head, two, three]);
         assert_eq!(look(two, three), [Awaited, Awaited]);
         assert_eq!(look(two, &later_three), [Awaited, Awaited]);
         assert_eq!(look(&later_two, &later_three), [Current, Current]);
+    }
+
+    #[test]
+    fn the_settled_position_is_never_inside_a_record() {
+        let links = &mut Links::default();
+        let settled = ["|50|50", "|90|70", "|120|100", "|120|120"].map(|head| {
+            judge(links, &[], false, &[head]);
+            links.settled
+        });
+        assert_eq!(settled, [50, 50, 90, 120]);
+    }
+
+    #[test]
+    fn what_commits_wait_for_is_read_back_from_its_line() {
+        for (acks, is_strict) in [(None, false), (Some(1), false), (Some(1), true)] {
+            let waiting = Waiting {
+                nodes: [2, 13].into(),
+                acks,
+                is_strict,
+            };
+            assert_eq!(Waiting::of_line(waiting.line().trim_end()), waiting);
+        }
     }
 }

@@ -1,38 +1,42 @@
 //! Makes a data directory fit to follow a primary: it is rewound if that is possible, and else copied.
 //!
 //! New data is made in a folder inside the directory, so the old copy stays whole until the new one is
-//! complete. The durable note `partial` exists while the directory is a mixture.
+//! complete. The durable note `partial` exists while the directory is a mixture. Both ways bring
+//! the primary's configuration files along, so the note `own_files` keeps this node's until they
+//! are back.
 
+use super::history::Control;
 use super::links::QUERY_MAX;
 use super::server::{Purpose, Server};
 use super::session::Session;
+use super::wal;
 use crate::kinds::standby::{Progress, files, tool};
 use crate::kinds::{Outcome, Trouble};
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown, lchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const STAGING: &str = ".qctl-new";
-/// A server that is not ready by then lacks a part of its log.
-pub(super) const READY_WITHIN: Duration = Duration::from_mins(10);
-const REPLAYED: &str = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'startup' \
-    AND wait_event = 'RecoveryRetrieveRetryInterval';";
+/// A recovery that makes no progress for this long lacks a part of its log.
+pub(super) const PROGRESS_WITHIN: Duration = Duration::from_mins(1);
+/// The content of the note `partial` when only the first start of a new copy is missing.
+pub(super) const COPIED: &str = "copied";
+/// The settings that name files of this node, with their defaults.
+const OWN_FILES: [(&str, &str); 6] = [
+    ("hba_file", "pg_hba.conf"),
+    ("ident_file", "pg_ident.conf"),
+    ("ssl_cert_file", "server.crt"),
+    ("ssl_key_file", "server.key"),
+    ("ssl_ca_file", "root.crt"),
+    ("ssl_crl_file", "root.crl"),
+];
 
 pub(super) struct Refill<'a> {
     pub(super) server: &'a Server,
     /// The note.
     pub(super) partial: &'a Path,
-}
-
-/// One line of `pg_controldata`.
-pub(super) fn control(server: &Server, name: &str) -> Result<String, Trouble> {
-    let text = tool::quick(server.command("pg_controldata")?.arg(&server.settings.data))?;
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    let value = value.ok_or_else(|| Trouble(format!("pg_controldata prints no {name:?}")))?;
-    Ok(value.trim().to_owned())
 }
 
 /// What is in a data directory, except what belongs to its file system or to a new copy.
@@ -71,6 +75,59 @@ impl Refill<'_> {
         }
     }
 
+    /// Notes the configuration files and certificates that this node has in its data directory.
+    fn save_own_files(&self) -> Outcome {
+        let note = self.partial.with_file_name("own_files");
+        if note.exists() {
+            return Ok(());
+        }
+        let settings = &self.server.settings;
+        let config = self.server.config();
+        let named = OWN_FILES.map(|(name, default)| {
+            let file = config.get(name);
+            self.server.file(file.as_deref().unwrap_or(default))
+        });
+        let all = config.files.iter().chain(&named).chain(&settings.hba);
+        let inside = all.filter(|file| file.starts_with(self.data()));
+        let read = |file: &PathBuf| Some((file.clone(), self.server.read(file)?));
+        let own: BTreeMap<PathBuf, String> = inside.filter_map(read).collect();
+        files::keep(&note, &serde_json::to_string(&own).unwrap_or_default())
+    }
+
+    pub(super) fn restore_own_files(&self) -> Outcome {
+        let note = self.partial.with_file_name("own_files");
+        let own = files::read(&note).and_then(|text| serde_json::from_str(&text).ok());
+        let own: BTreeMap<PathBuf, String> = own.unwrap_or_default();
+        for (file, text) in own {
+            if self.server.read(&file).as_ref() != Some(&text) {
+                let folder = file.parent().unwrap_or(&file);
+                let made = self.server.as_user(|| fs::create_dir_all(folder));
+                made.map_err(files::at(folder))?;
+                self.server.keep(&file, &text)?;
+            }
+        }
+        files::forget(&note)
+    }
+
+    /// Whether the directory has a backup that the cluster has not made.
+    pub(super) fn is_replaced(&self) -> bool {
+        let label = self.server.read(&self.server.file("backup_label"));
+        let is_own = |line: &str| ["LABEL: qctl", "BACKUP METHOD: pg_rewind"].contains(&line);
+        label.is_some_and(|label| label.contains("LABEL: ") && !label.lines().any(is_own))
+    }
+
+    /// Somebody has put other data in the place of an unfinished copy.
+    pub(super) fn forget_mixture(&self) -> Outcome {
+        files::forget(&self.partial.with_file_name("own_files"))?;
+        files::forget(self.partial)
+    }
+
+    /// Gives `lost+found` to the server's user, because its tools have to read every folder.
+    pub(super) fn share_lost_and_found(&self) {
+        let (user, group) = (self.server.uid(), self.server.gid());
+        let _is_missing = lchown(self.server.file("lost+found"), Some(user), Some(group));
+    }
+
     /// Makes a new, empty database.
     pub(super) fn create(&self, progress: &mut Progress<'_>) -> Outcome {
         let mut command = self.server.command("initdb")?;
@@ -89,6 +146,7 @@ impl Refill<'_> {
         let mut command = self.server.command("pg_basebackup")?;
         command.args([
             "--checkpoint=fast",
+            "--label=qctl",
             "--progress",
             "--no-manifest",
             "-w",
@@ -99,7 +157,8 @@ impl Refill<'_> {
         self.replace(|staging| {
             let mut watch = |line: &str| progress("copies the database", thousandths(line));
             tool::run(command.arg(staging), &mut watch).map(drop)
-        })
+        })?;
+        files::keep(self.partial, COPIED)
     }
 
     fn replace(&self, make: impl FnOnce(&Path) -> Outcome) -> Outcome {
@@ -112,8 +171,10 @@ impl Refill<'_> {
         chown(data, Some(self.server.uid()), Some(self.server.gid())).map_err(files::at(data))?;
         fs::set_permissions(data, Permissions::from_mode(0o700)).map_err(files::at(data))?;
         self.tidy()?;
-        make(&staging)?;
+        make(&staging).inspect_err(|_| drop(self.tidy()))?;
+        self.save_own_files()?;
         files::keep(self.partial, "")?;
+        files::forget(&self.server.file("backup_label"))?;
         for old in entries(data)? {
             let is_folder = old.symlink_metadata().is_ok_and(|old| old.is_dir());
             let removed = match is_folder {
@@ -127,15 +188,26 @@ impl Refill<'_> {
             fs::rename(&new, data.join(name)).map_err(files::at(&new))?;
         }
         self.tidy()?;
+        self.restore_own_files()?;
         files::sync(data)
     }
 
-    /// Takes back what the primary does not have.
-    pub(super) fn rewind(&self, source: &str, progress: &mut Progress<'_>) -> Outcome {
+    /// Takes back what the primary does not have. `shared` is how far both certainly have the same
+    /// data, if their starts have names; `pg_rewind` knows only timelines, which can be equal by
+    /// chance.
+    pub(super) fn rewind(
+        &self,
+        source: &str,
+        shared: Option<u64>,
+        progress: &mut Progress<'_>,
+    ) -> Outcome {
         self.tidy()?;
-        if control(self.server, "Database cluster state")? != "shut down" {
-            let replayed = self.replay(progress);
-            self.server.stop(Purpose::STANDBY, READY_WITHIN)?;
+        let control = Control::read(self.server)?;
+        let end = control.end(self.server, None).position;
+        if control.state != "shut down" {
+            let replayed = self.replay(end, progress);
+            self.server
+                .stop(Purpose::STANDBY, Duration::from_mins(10))?;
             replayed?;
         }
         let rewind = |progress: &mut Progress<'_>, more: &str| {
@@ -150,30 +222,47 @@ impl Refill<'_> {
             let mut watch = |line: &str| progress("rewinds", thousandths(line));
             tool::run(command.arg(self.data()), &mut watch)
         };
-        if rewind(progress, "--dry-run")?.contains("no rewind required") {
+        let found = rewind(progress, "--dry-run")?;
+        let is_needless = found.contains("no rewind required");
+        let fork = found.split_once("diverged at WAL location ");
+        let fork = fork.and_then(|(_, rest)| wal::position(rest.split(' ').next()?));
+        let kept = fork.filter(|_| !is_needless).unwrap_or(end);
+        if shared.is_some_and(|shared| kept > shared) {
+            return Err(Trouble(
+                "pg_rewind does not see where the copies differ".into(),
+            ));
+        }
+        if is_needless {
             return Ok(());
         }
+        self.save_own_files()?;
         files::keep(self.partial, "")?;
-        rewind(progress, "--progress").map(drop)
+        rewind(progress, "--progress")?;
+        self.restore_own_files()
     }
 
     /// Replays the whole local log, because `pg_rewind` looks only as far as that. Its own crash
     /// recovery would write a checkpoint, by which a standby diverges without a new timeline.
-    fn replay(&self, progress: &mut Progress<'_>) -> Outcome {
-        let (process, began) = (self.server.start(&Purpose::Replay, None)?, Instant::now());
-        let mut session = None;
-        while began.elapsed() < READY_WITHIN {
+    fn replay(&self, end: u64, progress: &mut Progress<'_>) -> Outcome {
+        let process = self.server.start(Purpose::Replay, Purpose::STANDBY)?;
+        let (mut session, mut moved) = (None, (String::new(), Instant::now()));
+        let sql = format!("SELECT pg_last_wal_replay_lsn() - '0/0' >= {end};");
+        while moved.1.elapsed() < PROGRESS_WITHIN {
             std::thread::sleep(Duration::from_millis(20));
             process.lives()?;
             let Some(running) = self.server.running() else {
                 continue;
             };
             progress("replays its log", None)?;
+            let signs = running.progress();
+            if signs != moved.0 {
+                moved = (signs, Instant::now());
+            }
             if session.is_none() && running.is_ready {
                 session = Some(Session::open(self.server, &running)?);
             }
             if let Some(session) = &mut session
-                && session.ask(REPLAYED, QUERY_MAX)? == ["1"]
+                && session.ask(&sql, QUERY_MAX)? == ["t"]
             {
                 return Ok(());
             }

@@ -1,16 +1,14 @@
-//! One PostgreSQL server: its configuration, its start and its stop.
-//!
-//! The server reads a `postgresql.conf` and a `pg_hba.conf` in the resource's folder. They include the
-//! administrator's files, which are never changed.
+//! One PostgreSQL server: its start, its stop, and the files of its user.
 
+use super::config::Config;
+use super::history::Control;
 use super::settings::Settings;
-use crate::keeper::Own;
-use crate::kinds::standby::{Site, files, tool};
-use crate::kinds::{Outcome, Ring, Trouble};
+use crate::keeper::{Own, below, children};
+use crate::kinds::standby::{files, tool};
+use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, User};
-use std::collections::BTreeSet;
-use std::fmt::Write as _;
+use nix::unistd::{Pid, User, setfsgid, setfsuid};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,15 +17,40 @@ use std::time::{Duration, Instant};
 
 /// The database role of the standbys.
 pub(super) const ROLE: &str = "qctl_replication";
+/// The file of `ALTER SYSTEM`.
+pub(super) const AUTO: &str = "postgresql.auto.conf";
 const KILLED_WITHIN: Duration = Duration::from_secs(10);
+/// In a stop, senders to other clients than the standbys are ended after this time.
+const CLIENTS_WITHIN: Duration = Duration::from_millis(200);
+/// The archiver may go on for this long when nothing else is left of a stop.
+const ARCHIVED_WITHIN: Duration = Duration::from_secs(1);
+/// What a standby must not take from the administrator's configuration. It follows the latest
+/// timeline, so it must not find foreign ones in an archive.
+const OF_STANDBYS: [&str; 13] = [
+    "--recovery_target=",
+    "--recovery_target_lsn=",
+    "--recovery_target_name=",
+    "--recovery_target_time=",
+    "--recovery_target_xid=",
+    "--recovery_target_timeline=latest",
+    "--restore_command=",
+    "--recovery_end_command=",
+    "--recovery_min_apply_delay=0",
+    "--hot_standby=on",
+    "--wal_receiver_status_interval=1s",
+    "--wal_receiver_timeout=10s",
+    "--wal_retrieve_retry_interval=500ms",
+];
 
-/// Why a server is started.
-#[derive(Debug)]
+/// How a server is started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
-    /// It is promoted next.
+    /// As a primary, on its timeline.
     Primary,
-    /// It follows the primary with this connection string.
-    Standby(String),
+    /// With the recovery that the administrator has configured for a backup, and then as a primary.
+    Restore,
+    /// As a standby, which may be promoted later.
+    Standby,
     /// It only replays the log that it has.
     Replay,
 }
@@ -44,7 +67,41 @@ pub(super) struct Running {
     pub(super) pid: Pid,
     /// Its socket folder, or its address.
     pub(super) host: String,
+    pub(super) port: String,
     pub(super) is_ready: bool,
+}
+
+impl Running {
+    /// The server's processes whose titles contain this.
+    fn titled(&self, word: &str) -> Vec<Pid> {
+        let has_it = |pid: &Pid| of_process(*pid, "cmdline").contains(word);
+        children(self.pid).into_iter().filter(has_it).collect()
+    }
+
+    /// A text that changes while the server recovers, and not while it waits for something.
+    pub(super) fn progress(&self) -> String {
+        let mut signs = String::new();
+        for pid in [self.titled(" startup"), self.titled(" checkpointer")].concat() {
+            let counts = of_process(pid, "io");
+            signs.extend(counts.lines().filter(|line| line.contains("_bytes")));
+            let files = std::fs::read_dir(format!("/proc/{pid}/fd"));
+            let files = files.into_iter().flatten().flatten();
+            let files = files.filter_map(|file| std::fs::read_link(file.path()).ok());
+            let log = files.filter(|file| file.parent().is_some_and(|of| of.ends_with("pg_wal")));
+            signs.extend(log.map(|file| file.display().to_string()));
+        }
+        signs
+    }
+
+    /// Whether its program was replaced since it started.
+    pub(super) fn is_outdated(&self) -> bool {
+        let program = std::fs::read_link(format!("/proc/{}/exe", self.pid));
+        program.is_ok_and(|program| program.to_string_lossy().ends_with(" (deleted)"))
+    }
+}
+
+fn of_process(pid: Pid, file: &str) -> String {
+    files::read(Path::new(&format!("/proc/{pid}/{file}"))).unwrap_or_default()
 }
 
 /// A server that this process has started.
@@ -88,6 +145,67 @@ impl Server {
         self.account.gid.as_raw()
     }
 
+    /// A file in the data directory.
+    pub(super) fn file(&self, name: &str) -> PathBuf {
+        self.settings.data.join(name)
+    }
+
+    /// Does something with the rights of the server's user, who can put links anywhere in its
+    /// files.
+    pub(super) fn as_user<T>(&self, act: impl FnOnce() -> T) -> T {
+        let (group, user) = (setfsgid(self.account.gid), setfsuid(self.account.uid));
+        let done = act();
+        setfsuid(user);
+        setfsgid(group);
+        done
+    }
+
+    pub(super) fn read(&self, file: &Path) -> Option<String> {
+        self.as_user(|| files::read(file))
+    }
+
+    /// Writes a file in the data directory durably, with the rights that the others there have.
+    pub(super) fn keep(&self, file: &Path, text: &str) -> Outcome {
+        let folder = self.settings.data.metadata().map_err(files::at(file))?;
+        let is_key = text.contains("PRIVATE KEY");
+        let mode = folder.permissions().mode() & if is_key { 0o600 } else { 0o640 };
+        self.as_user(|| files::keep_even_if_full(file, text, mode))
+    }
+
+    /// The administrator's configuration, with what `ALTER SYSTEM` has set.
+    pub(super) fn config(&self) -> Config {
+        let mut config = self.config_in(&self.settings.config());
+        config.lines.extend(self.config_in(&self.file(AUTO)).lines);
+        config
+    }
+
+    pub(super) fn config_in(&self, file: &Path) -> Config {
+        Config::read(file, &|file| self.read(file))
+    }
+
+    /// Fails with the server's own words if it would refuse the administrator's configuration.
+    pub(super) fn check_config(&self) -> Outcome {
+        let mut command = self.command("postgres")?;
+        command.args(["-C", "port", "-D"]).arg(&self.settings.data);
+        let config = self.settings.config();
+        command.arg(format!("--config_file={}", config.display()));
+        let refused = |why| Trouble(format!("PostgreSQL refuses {}: {why}", config.display()));
+        tool::quick(&mut command).map(drop).map_err(refused)
+    }
+
+    /// The limits of which the primary had more than this node's configuration allows.
+    pub(super) fn lacking_limits(&self, control: &Control) -> Vec<String> {
+        let config = self.config();
+        let lacking = control.limits.iter().filter(|(name, needed, default)| {
+            let own = config
+                .get(name)
+                .map_or(Some(*default), |own| own.parse().ok());
+            own.is_none_or(|own| own < *needed)
+        });
+        let option = |(name, needed, _): &(&str, u64, u64)| format!("--{name}={needed}");
+        lacking.map(option).collect()
+    }
+
     /// One of PostgreSQL's programs, as its user.
     pub(super) fn command(&self, program: &str) -> Result<Command, Trouble> {
         let path = self.settings.programs()?.join(program);
@@ -118,6 +236,7 @@ impl Server {
         (directory == data.canonicalize().ok()?).then(|| Running {
             pid: Pid::from_raw(pid),
             host: host.map_or("localhost", |host| host).to_owned(),
+            port: lines.get(3).copied().unwrap_or_default().to_owned(),
             is_ready: lines.get(7) == Some(&"ready"),
         })
     }
@@ -127,81 +246,41 @@ impl Server {
         files::read(&self.folder.join(file)) == Some(running.pid.to_string())
     }
 
-    /// Writes the configuration, with which commits wait for the standbys of these nodes.
-    pub(super) fn configure(&self, awaited: &BTreeSet<u8>) -> Outcome {
-        let (config, settings) = (self.settings.config(), &self.settings);
-        let path = |path: &Path| quoted(&path.to_string_lossy());
-        let text = format!(
-            "# Written by qctl. The included file can change the settings above it.
-listen_addresses = '*'
-wal_keep_size = 1GB
-ident_file = {}
-include {}
-data_directory = {}
-hba_file = {}
-port = {}
-hot_standby = on
-wal_log_hints = on
-synchronous_standby_names = '{}'
-",
-            path(&config.with_file_name("pg_ident.conf")),
-            path(&config),
-            path(&settings.data),
-            path(&self.folder.join("pg_hba.conf")),
-            settings.port,
-            super::links::setting(awaited),
-        );
-        files::put_for(&self.folder.join("postgresql.conf"), &text, self.uid())
-    }
-
-    /// Writes the administrator's `pg_hba.conf` behind the cluster's own lines. Has that changed it?
-    pub(super) fn admit(&self, site: &Site) -> Result<bool, Trouble> {
-        let theirs = self.settings.config().with_file_name("pg_hba.conf");
-        let missing = || Trouble(format!("{} cannot be read", theirs.display()));
-        let mut text = format!("local postgres \"{}\" peer\n", self.settings.user);
-        for address in site.peers.iter().flat_map(|peer| &peer.addresses) {
-            let bits = if address.is_ipv4() { 32 } else { 128 };
-            let _ = writeln!(
-                text,
-                "host replication,postgres {ROLE} {address}/{bits} scram-sha-256"
-            );
-        }
-        text += &format!("host all,replication {ROLE} all reject\n");
-        text += &files::read(&theirs).ok_or_else(missing)?;
-        let ours = self.folder.join("pg_hba.conf");
-        if files::read(&ours).as_ref() == Some(&text) {
-            return Ok(false);
-        }
-        files::put_for(&ours, &text, self.uid()).map(|()| true)
-    }
-
-    /// Starts it as a standby, and returns at once. `ring` is called when it ends.
-    pub(super) fn start(&self, purpose: &Purpose, ring: Option<Ring>) -> Result<Process, Trouble> {
+    /// Starts it, notes it in this file, and returns at once.
+    pub(super) fn start(&self, purpose: Purpose, note: &str) -> Result<Process, Trouble> {
         let data = &self.settings.data;
         if let Some(Running { pid, .. }) = self.running() {
             let why = format!("process {pid} already runs in {}", data.display());
             return Err(Trouble(why));
         }
-        files::put_for(&data.join("standby.signal"), "", self.uid())?;
-        let config = self.folder.join("postgresql.conf");
         let mut command = self.command("postgres")?;
         command.arg("-D").arg(data);
-        command.arg(format!("--config_file={}", config.display()));
-        let (source, note) = match purpose {
-            Purpose::Primary => ("", Purpose::PRIMARY),
-            Purpose::Standby(source) => (source.as_str(), Purpose::STANDBY),
-            Purpose::Replay => ("", Purpose::STANDBY),
-        };
-        command.arg(format!("--primary_conninfo={source}"));
-        command.args(["--primary_slot_name=", "--recovery_target_timeline=latest"]);
-        command.args([
-            "--wal_receiver_status_interval=1s",
-            "--wal_receiver_timeout=10s",
-        ]);
-        command.arg("--wal_retrieve_retry_interval=500ms");
-        if matches!(purpose, Purpose::Replay) {
-            command.args(["--listen_addresses=", "--restore_command="]);
+        for (name, file) in [
+            ("config_file", "postgresql.conf"),
+            ("hba_file", "pg_hba.conf"),
+        ] {
+            command.arg(format!("--{name}={}", self.folder.join(file).display()));
         }
+        // A server that recovers by itself would open without a record, and never fail over.
+        command.args(["--wal_log_hints=on", "--restart_after_crash=off"]);
+        files::remove(&self.file("promote"))?;
+        match purpose {
+            Purpose::Primary => files::forget(&self.file("standby.signal"))?,
+            Purpose::Restore => {
+                files::forget(&self.file("standby.signal"))?;
+                command.args(["--recovery_target_action=promote", "--hot_standby=off"]);
+            }
+            Purpose::Standby | Purpose::Replay => {
+                self.stand_by()?;
+                command.args(OF_STANDBYS);
+                command.args(self.lacking_limits(&Control::read(self)?));
+            }
+        }
+        if purpose == Purpose::Replay {
+            command.args(["--listen_addresses=", "--primary_conninfo="]);
+        }
+        // The server writes this file when it has accepted its settings.
+        files::remove(&self.file("postmaster.opts"))?;
         let started = Own::start(&mut command);
         let mut child = started.map_err(|why| Trouble(format!("postgres cannot be run: {why}")))?;
         let (pid, ended) = (child.pid(), Arc::new(OnceLock::new()));
@@ -209,33 +288,64 @@ synchronous_standby_names = '{}'
         std::thread::spawn(move || {
             let status = child.wait();
             end.get_or_init(|| status.map_or_else(|why| why.to_string(), |it| it.to_string()));
-            ring.inspect(|ring| ring());
         });
         files::put(&self.folder.join(note), &pid.to_string())?;
         Ok(Process { pid, ended })
     }
 
-    /// Stops the server that is noted in this file: cleanly within the time, and then at once.
+    /// From now on every start of the data is that of a standby.
+    pub(super) fn stand_by(&self) -> Outcome {
+        if !self.file("standby.signal").exists() {
+            self.keep(&self.file("standby.signal"), "")?;
+        }
+        files::forget(&self.file("recovery.signal"))
+    }
+
+    /// Stops the server that is noted in this file.
     pub(super) fn stop(&self, note: &str, within: Duration) -> Outcome {
-        let ours = || self.running().filter(|one| self.is_noted(one, note));
-        for (signal, within) in [(Signal::SIGINT, within), (Signal::SIGQUIT, KILLED_WITHIN)] {
-            let Some(Running { pid, .. }) = ours() else {
-                break;
-            };
-            let _has_ended = kill(pid, signal);
-            let began = Instant::now();
-            while ours().is_some() && began.elapsed() < within {
-                std::thread::sleep(Duration::from_millis(5));
+        let ours = self.running().filter(|one| self.is_noted(one, note));
+        ours.map_or(Ok(()), |running| self.end(&running, within))
+    }
+
+    /// Stops this server: cleanly within the time, and then at once. Only the standbys are waited
+    /// for, and neither the archive nor other clients of replication.
+    pub(super) fn end(&self, running: &Running, within: Duration) -> Outcome {
+        let runs = || self.running().is_some_and(|now| now.pid == running.pid);
+        let _has_ended = kill(running.pid, Signal::SIGINT);
+        let (began, mut done_at) = (Instant::now(), None);
+        let mut next_look = began + CLIENTS_WITHIN;
+        let is_over = |at: Option<Instant>| at.is_some_and(|at| at.elapsed() > ARCHIVED_WITHIN);
+        while runs() && began.elapsed() < within && !is_over(done_at) {
+            std::thread::sleep(Duration::from_millis(2));
+            if Instant::now() < next_look || done_at.is_some() {
+                continue;
+            }
+            next_look = Instant::now() + CLIENTS_WITHIN;
+            let own = running.titled(&format!("walsender {ROLE} "));
+            for sender in running.titled("walsender ") {
+                if !own.contains(&sender) {
+                    let _has_ended = kill(sender, Signal::SIGTERM);
+                }
+            }
+            let is_down = |control: Control| control.state.starts_with("shut down");
+            if own.is_empty() && Control::read(self).is_ok_and(is_down) {
+                done_at = Some(Instant::now());
             }
         }
-        match ours() {
-            Some(Running { pid, .. }) => Err(Trouble(format!("process {pid} does not end"))),
-            None => Ok(()),
+        if runs() {
+            let others = below(running.pid);
+            let _has_ended = kill(running.pid, Signal::SIGQUIT);
+            for pid in others {
+                let _has_ended = kill(pid, Signal::SIGKILL);
+            }
         }
+        let began = Instant::now();
+        while runs() {
+            if began.elapsed() > KILLED_WITHIN {
+                return Err(Trouble(format!("process {} does not end", running.pid)));
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
     }
-}
-
-/// A text as a value in `postgresql.conf` or in a connection string.
-pub(super) fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'"))
 }

@@ -13,7 +13,8 @@ const LINE_MAX: u64 = 16 << 10;
 const LINES_MAX: usize = 1024;
 /// The cluster's own statements never wait for a standby.
 const OPTIONS: &str = "-c synchronous_commit=local -c client_min_messages=error -c search_path=pg_catalog \
-     -c idle_session_timeout=0 -c statement_timeout=0 -c default_transaction_read_only=off";
+     -c idle_session_timeout=0 -c lock_timeout=0 -c statement_timeout=0 \
+     -c default_transaction_read_only=off";
 
 pub(super) struct Session {
     child: Own,
@@ -29,7 +30,7 @@ impl Session {
         let mut command = server.command("psql")?;
         command.args(["-XAtqw", "-v", "ON_ERROR_STOP=1", "-v", "VERBOSITY=terse"]);
         command.args(["-d", "postgres", "-U", &server.settings.user]);
-        command.args(["-h", &running.host, "-p", &server.settings.port.to_string()]);
+        command.args(["-h", &running.host, "-p", &running.port]);
         command.env("PGOPTIONS", OPTIONS).env("PGAPPNAME", "qctl");
         command.stdin(their_input);
         command.stdout(their_output.try_clone().map_err(cannot)?);

@@ -14,7 +14,8 @@ const VERSION_MAX: u32 = 40;
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) data: PathBuf,
-    pub(super) port: u16,
+    pub(super) port: Option<u16>,
+    pub(super) hba: Option<PathBuf>,
     pub(super) user: String,
     pub(super) network: Option<Prefix>,
     config: Option<PathBuf>,
@@ -46,7 +47,8 @@ impl Settings {
         let port = parameter::<NonZeroU16>(place, "port", "5432")?;
         Ok(Self {
             data: path("data")?.ok_or_else(missing)?,
-            port: port.map_or(5432, NonZeroU16::get),
+            port: port.map(NonZeroU16::get),
+            hba: path("hba")?,
             user: user.to_owned(),
             network: parameter(place, "network", "10.1.0.0/24")?,
             config: path("config")?,

@@ -2,7 +2,9 @@
 //! and `lost` of its program.
 
 use super::{Program, status};
-use crate::kinds::standby::{Peer, Progress, Sight, Site, Source, Stand, Standby, awaited, folder};
+use crate::kinds::standby::{
+    Peer, Progress, Promotion, Sight, Site, Source, Stand, Standby, awaited, folder,
+};
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_core::copies::{Data, Link};
 use serde::Deserialize;
@@ -91,7 +93,8 @@ impl Standby for Program {
         sight.filled = copy.percent.and_then(reached);
         // The note is written before `await` and after `lost`, so it lists all that writes may wait for.
         let (awaited, confirmed) = awaited::read(folder(&self.place)?);
-        for node in copy.others.keys().chain(&awaited) {
+        let others = copy.others.keys().chain(&awaited);
+        for node in others.filter(|_| copy.role == Stand::Primary) {
             let other = copy.others.get(node).copied().unwrap_or(Other::Absent);
             let link = match (awaited.contains(node), other) {
                 (true, _) if !confirmed => Link::Lost,
@@ -134,7 +137,7 @@ impl Standby for Program {
         awaited::note(&folder, nodes, true)
     }
 
-    fn prepare(&mut self, _: &Site, _: bool) -> Outcome {
+    fn prepare(&mut self, _: &Site, _: &Promotion<'_>) -> Outcome {
         awaited::note(folder(&self.place)?, &BTreeSet::new(), true)
     }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 
 /// No such file is longer; the longest is a copy of `pg_hba.conf`.
 const BYTES_MAX: u64 = 4 << 20;
+const PRIVATE: u32 = 0o600;
 
 /// Names the file in an error.
 pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Trouble {
@@ -24,20 +25,43 @@ pub(crate) fn read(path: &Path) -> Option<String> {
 
 /// Writes a file that only this user can read.
 pub(crate) fn put(path: &Path, text: &str) -> Outcome {
-    write(path, text, None, false).map_err(at(path))
+    write(path, text, None, false, PRIVATE).map_err(at(path))
 }
 
 /// Writes a file that only that user can read.
 pub(crate) fn put_for(path: &Path, text: &str, user: u32) -> Outcome {
-    write(path, text, Some(user), false).map_err(at(path))
+    write(path, text, Some(user), false, PRIVATE).map_err(at(path))
 }
 
 /// Writes a file that survives a loss of power.
 pub(crate) fn keep(path: &Path, text: &str) -> Outcome {
-    write(path, text, None, true).map_err(at(path))
+    write(path, text, None, true, PRIVATE).map_err(at(path))
 }
 
-fn write(path: &Path, text: &str, user: Option<u32>, is_durable: bool) -> io::Result<()> {
+/// The same with this mode. On a full disk the file is overwritten in place, if it does not grow.
+pub(crate) fn keep_even_if_full(path: &Path, text: &str, mode: u32) -> Outcome {
+    let written = write(path, text, None, true, mode).or_else(|error| {
+        let length = path.metadata().map_or(0, |file| file.len());
+        let spare = usize::try_from(length)
+            .ok()
+            .and_then(|all| all.checked_sub(text.len()));
+        let is_full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&error.kind());
+        let spare = spare.filter(|_| is_full).ok_or(error)?;
+        let mut file = OpenOptions::new().write(true).open(path)?;
+        file.write_all(format!("{text}{}", "\n".repeat(spare)).as_bytes())?;
+        file.set_len(text.len() as u64)?;
+        file.sync_all()
+    });
+    written.map_err(at(path))
+}
+
+fn write(
+    path: &Path,
+    text: &str,
+    user: Option<u32>,
+    is_durable: bool,
+    mode: u32,
+) -> io::Result<()> {
     let new = path.with_extension(format!("{}.new", std::process::id()));
     // The folder may belong to another user, who must not redirect this write by a link.
     let _was_gone = fs::remove_file(&new);
@@ -45,10 +69,12 @@ fn write(path: &Path, text: &str, user: Option<u32>, is_durable: bool) -> io::Re
     let mut file = options
         .write(true)
         .create_new(true)
-        .mode(0o600)
+        .mode(PRIVATE)
         .open(&new)?;
     fchown(&file, user, None)?;
-    file.write_all(text.as_bytes())?;
+    file.set_permissions(Permissions::from_mode(mode))?;
+    let written = file.write_all(text.as_bytes());
+    written.inspect_err(|_| drop(fs::remove_file(&new)))?;
     if is_durable {
         file.sync_all()?;
     }

@@ -1,19 +1,26 @@
-//! The gate before each promotion: a worker starts a replicated resource only after the service has
-//! recorded this node's copy as the only current one.
+//! The gate before each promotion: a worker starts a replicated resource only when the service
+//! allows it. A type that starts closed waits a second time before it opens, and again at the end
+//! of its stop.
 //!
 //! | file in the resource's folder | written by | content |
 //! |---|---|---|
 //! | `wish` | the worker | its assignment, and a text that no other start has |
 //! | `answer` | the service | that wish, and on the next line `yes`, `force` or `no` with a reason |
+//! | `progress` | the worker | that wish, and `starting`, `running` or `stopped` |
+//! | `leave` | the service | that wish, and `open`, `finish` or `no` with a reason |
+//! | `unstarted` | the worker | the last start that was allowed has failed before any write |
 //! | `key` | the service | an assignment, and the password of its standbys |
 
 use super::{files, folder};
 use crate::kinds::{Kind, Outcome, Place, Ring, Trouble};
+use quorum_core::copies::Phase;
 use std::path::Path;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const LOOK_AGAIN: Duration = Duration::from_millis(3);
+/// A stop waits this long for the record of its last position.
+const FINISH_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the service answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,15 +31,106 @@ pub(crate) enum Verdict<'a> {
     No(&'a str),
 }
 
-/// The wish under this assignment that has no answer yet.
-pub(crate) fn open_wish(folder: &Path, assignment: &str) -> Option<String> {
+/// What the service allows a type that starts closed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Leave<'a> {
+    Open,
+    Finish,
+    No(&'a str),
+}
+
+/// The wish of the worker that runs under this assignment.
+pub(crate) fn wish(folder: &Path, assignment: &str) -> Option<String> {
     let wish = files::read(&folder.join("wish"))?;
-    let is_due = wish.split(' ').next() == Some(assignment);
-    (is_due && answer_to(folder, &wish).is_none()).then_some(wish)
+    (wish.split(' ').next() == Some(assignment)).then_some(wish)
+}
+
+/// Whether this wish has no answer yet.
+pub(crate) fn is_open(folder: &Path, wish: &str) -> bool {
+    answer_to(folder, wish).is_none()
+}
+
+/// Whether the worker with this wish knows closed starts.
+pub(crate) fn can_start_closed(folder: &Path, wish: &str) -> bool {
+    said(folder, "progress", wish).is_some()
+}
+
+/// How far the worker is. `own` is its wish, if that is of the present assignment.
+pub(crate) fn phase(folder: &Path, own: Option<&String>, starts_closed: bool) -> Phase {
+    if !starts_closed {
+        let is_unstarted = folder.join("unstarted").exists();
+        return if is_unstarted {
+            Phase::Unstarted
+        } else {
+            Phase::Steady
+        };
+    }
+    let wish = own.cloned().or_else(|| files::read(&folder.join("wish")));
+    let wish = wish.unwrap_or_default();
+    let is_allowed = answer_to(folder, &wish).is_some_and(|verdict| !verdict.starts_with("no"));
+    let progress = said(folder, "progress", &wish).filter(|_| is_allowed);
+    match (progress.as_deref(), said(folder, "leave", &wish).as_deref()) {
+        (Some("stopped"), Some("open")) if own.is_some() => Phase::Stopped,
+        (None, _) | (_, Some("open" | "finish")) => Phase::Steady,
+        (Some("running"), None) if own.is_some() => Phase::Closed,
+        (Some(_), _) => Phase::Starting,
+    }
+}
+
+/// Whether the present worker has started its primary closed, and that has come to run.
+pub(crate) fn has_run(folder: &Path) -> bool {
+    let wish = files::read(&folder.join("wish")).unwrap_or_default();
+    said(folder, "progress", &wish).is_some_and(|progress| progress != "starting")
+}
+
+/// Lets the worker with this wish go on.
+pub(crate) fn leave(folder: &Path, wish: &str, leave: Leave<'_>) -> Outcome {
+    let text = match leave {
+        Leave::Open => format!("{wish}\nopen"),
+        Leave::Finish => format!("{wish}\nfinish"),
+        Leave::No(why) => format!("{wish}\nno {why}"),
+    };
+    files::put(&folder.join("leave"), &text)
+}
+
+/// Notes the worker's progress, and returns its wish.
+fn report(folder: &Path, progress: &str) -> Result<String, Trouble> {
+    let wish = files::read(&folder.join("wish")).unwrap_or_default();
+    files::put(&folder.join("progress"), &format!("{wish}\n{progress}")).map(|()| wish)
+}
+
+/// The worker's closed primary runs. Waits until the service has opened it, while `lives` succeeds.
+pub(in crate::kinds) fn await_opening(folder: &Path, lives: &dyn Fn() -> Outcome) -> Outcome {
+    let wish = report(folder, "running")?;
+    loop {
+        if let Some(leave) = said(folder, "leave", &wish) {
+            let refusal = leave.strip_prefix("no ");
+            return refusal.map_or(Ok(()), |why| Err(Trouble(why.to_owned())));
+        }
+        lives()?;
+        sleep(LOOK_AGAIN);
+    }
+}
+
+/// The worker's primary has stopped. Gives the service time to record how far it has come.
+pub(in crate::kinds) fn await_finish(folder: &Path) -> Outcome {
+    let (wish, began) = (report(folder, "stopped")?, Instant::now());
+    while said(folder, "leave", &wish).is_some_and(|leave| leave == "open")
+        && began.elapsed() < FINISH_WITHIN
+    {
+        sleep(LOOK_AGAIN);
+    }
+    Ok(())
+}
+
+/// The worker's start has failed, and has certainly written nothing.
+pub(in crate::kinds) fn note_unstarted(folder: &Path) -> Outcome {
+    files::put(&folder.join("unstarted"), "")
 }
 
 /// Answers a wish.
 pub(crate) fn answer(folder: &Path, wish: &str, verdict: Verdict<'_>) -> Outcome {
+    files::remove(&folder.join("unstarted"))?;
     let text = match verdict {
         Verdict::Yes => format!("{wish}\nyes"),
         Verdict::Force => format!("{wish}\nforce"),
@@ -42,9 +140,14 @@ pub(crate) fn answer(folder: &Path, wish: &str, verdict: Verdict<'_>) -> Outcome
 }
 
 fn answer_to(folder: &Path, wish: &str) -> Option<String> {
-    let answer = files::read(&folder.join("answer"))?;
-    let (to, verdict) = answer.split_once('\n')?;
-    (to == wish).then(|| verdict.to_owned())
+    said(folder, "answer", wish)
+}
+
+/// What this file says about this wish.
+fn said(folder: &Path, file: &str, wish: &str) -> Option<String> {
+    let text = files::read(&folder.join(file))?;
+    let (about, said) = text.split_once('\n')?;
+    (about == wish).then(|| said.to_owned())
 }
 
 /// Whether the last promotion that was allowed is an operator's choice.
@@ -86,8 +189,9 @@ impl Gated {
         files::make_folder(folder)?;
         let since_boot = crate::host::now().elapsed_since_zero().as_nanos();
         let wish = format!("{} {since_boot}", self.place.assignment);
+        files::put(&folder.join("progress"), &format!("{wish}\nstarting"))?;
         files::put(&folder.join("wish"), &wish)?;
-        say("waits until its copy is recorded as the current one");
+        say("waits until its copy may be promoted");
         loop {
             let Some(verdict) = answer_to(folder, &wish) else {
                 sleep(LOOK_AGAIN);
@@ -111,7 +215,11 @@ impl Kind for Gated {
 
     fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         self.pass(say)?;
-        self.inner.start(say)
+        let started = self.inner.start(say);
+        let folder = folder(&self.place)?;
+        let wish = files::read(&folder.join("wish")).unwrap_or_default();
+        self.is_refused = said(folder, "leave", &wish).is_some_and(|leave| leave.starts_with("no"));
+        started
     }
 
     fn check(&mut self, thorough: bool) -> Outcome {

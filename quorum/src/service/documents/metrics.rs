@@ -26,4 +26,7 @@ pub struct Metrics {
     pub disk_round: Option<f64>,
     /// What is left until this node stops what it runs, unless its right to run it is renewed.
     pub headroom: Option<f64>,
+    /// The copies of replicated groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<crate::service::requests::DataCopy>,
 }

@@ -220,6 +220,8 @@ impl Service {
             }
             let refusal = lacks(&units).or_else(|| prospects::handed_on(&told));
             let refusal = refusal.or_else(|| super::copies::of_surveys(&told, all_have_told));
+            let refusal =
+                refusal.or_else(|| super::copies::of_silence(&verb).filter(|_| !all_have_told));
             let refusal = refusal.or_else(|| {
                 let known = all_have_told.then_some(&told)?;
                 prospects::unread(known).or_else(|| {

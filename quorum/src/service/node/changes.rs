@@ -78,6 +78,27 @@ const OF_CONFIG: &[Read] = &[
 
 const OF_GROUPS: &[Read] = &[
     |ask| {
+        settled(ask, |request: crate::service::requests::RestoreGroup| {
+            let verb = Verb::RestoreGroup {
+                group: request.group.clone(),
+                node: request.node,
+                yes: request.yes,
+                at_ms: clock().clock.wall_ms,
+            };
+            (request.group, verb)
+        })
+    },
+    |ask| {
+        known(ask, |request: crate::service::requests::RefillCopy| {
+            Verb::RefillCopy {
+                group: request.group,
+                node: request.node,
+                yes: request.yes,
+                at_ms: clock().clock.wall_ms,
+            }
+        })
+    },
+    |ask| {
         settled(
             ask,
             |crate::service::requests::StartGroupFrom { group, node, yes }| {

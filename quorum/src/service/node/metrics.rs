@@ -12,6 +12,7 @@ impl Service {
     pub(super) fn metrics(&self, now: Now) -> impl FnOnce() -> Metrics + Send + use<> {
         let (status, lease) = (self.status(now), self.node.lease());
         let (proof, disk_round) = (self.disks.custody.proof(), self.disks.slowest_round());
+        let copies = self.data_copies();
         move || {
             let status = status();
             let left = lease.runs_until.saturating_since(now.at);
@@ -26,6 +27,7 @@ impl Service {
                 headroom: (left > Duration::ZERO).then_some(left.as_secs_f64()),
                 nodes: states.map(|state| (state.to_owned(), 0)).into(),
                 groups: BTreeMap::new(),
+                copies,
             };
             for node in status.nodes {
                 *metrics.nodes.entry(node.state).or_default() += 1;

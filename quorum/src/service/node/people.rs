@@ -217,7 +217,7 @@ impl Service {
         let checked_here = (self.change_of_access(&ask)).or_else(|| self.change_of_level(&ask));
         match checked_here.map_or_else(|| change(&ask), |verb| Ok((verb?, None))) {
             Ok((verb, goal)) => match self
-                .may_start_from(&verb)
+                .may_use_copy(&verb)
                 .and_then(|()| self.wanted_by(&verb))
             {
                 Ok(Some(wanted)) => self.ask_beforehand(ask, wanted),

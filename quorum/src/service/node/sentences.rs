@@ -146,6 +146,12 @@ impl Changes<'_> {
     }
 
     fn of_group(&self, name: &str) -> Option<String> {
+        if self.set("restored").is_some() {
+            return Some(format!("restored {name} from a backup"));
+        }
+        if self.set("refills").is_some() {
+            return Some(format!("had a standby of {name} copied anew"));
+        }
         if self.set("accepted").is_some() {
             return Some(format!(
                 "accepted a loss, and started {name} from one of its copies"

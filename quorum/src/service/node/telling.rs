@@ -397,6 +397,13 @@ fn of_change(transaction: &Transaction, effects: &[Effect], wall_ms: u64) -> Opt
     if who == quorum_core::views::DiskSet::ORDERED_BY {
         return Some(quorum_disk(reason.clone()));
     }
+    let is_of_marks = |(Effect::Set(key, _) | Effect::Delete(key)): &Effect| {
+        matches!(key.names().nth(2), Some("marks" | "current_at"))
+    };
+    // The marks of a replicated group advance every minute, which is no event.
+    if who == super::copies::ASKED_BY && effects.len() == 2 && effects.iter().all(is_of_marks) {
+        return None;
+    }
     if let Some(text) = of_hold(first) {
         let text = format!("{text} (by {who})");
         return Some(happening("hold", &["cluster"], text));

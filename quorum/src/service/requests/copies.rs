@@ -31,6 +31,59 @@ pub struct DataCopy {
     pub left_ms: Option<u64>,
     /// What it is doing, or why it does not catch up.
     pub why: Option<String>,
+    /// How many bytes of the primary's log a connected standby has yet to replay.
+    pub lag_bytes: Option<u64>,
+    /// The timeline of a PostgreSQL copy.
+    pub timeline: Option<u32>,
+    /// Writes never wait for it, so it never becomes current.
+    pub asynchronous: bool,
+    /// What is wrong with it and makes the cluster unhealthy.
+    pub faults: Vec<String>,
+    /// What else an operator should know, such as settings that differ between nodes.
+    pub warnings: Vec<String>,
+}
+
+/// Starts a stopped replicated group from a backup that is in the place of one copy. All other
+/// copies are overwritten.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RestoreGroup {
+    /// The group.
+    pub group: String,
+    /// The node with the backup.
+    pub node: String,
+    /// The loss is accepted. Without this the request is refused, with its plan.
+    #[serde(default)]
+    pub yes: bool,
+}
+
+impl RestoreGroup {
+    /// The request for this group and node.
+    #[must_use]
+    pub const fn new(group: String, node: String, yes: bool) -> Self {
+        Self { group, node, yes }
+    }
+}
+
+/// Discards a standby, and copies it anew from its primary.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RefillCopy {
+    /// The group.
+    pub group: String,
+    /// The node with the standby.
+    pub node: String,
+    /// Do it. Without this the request is refused, with its plan.
+    #[serde(default)]
+    pub yes: bool,
+}
+
+impl RefillCopy {
+    /// The request for this group and node.
+    #[must_use]
+    pub const fn new(group: String, node: String, yes: bool) -> Self {
+        Self { group, node, yes }
+    }
 }
 
 /// Starts a replicated group from one copy. What only other copies have is lost.

@@ -36,7 +36,7 @@ pub use cluster::{
     WantDisks, WentAlone,
 };
 pub use config::{DeleteConfig, GetConfig, SetConfig, WatchConfig};
-pub use copies::{DataCopy, GetCopies, StartGroupFrom};
+pub use copies::{DataCopy, GetCopies, RefillCopy, RestoreGroup, StartGroupFrom};
 pub use groups::{
     CreateGroup, DeleteGroup, HoldGroup, MoveGroup, ReleaseGroup, RestartGroup, SetGroup,
     StartGroup, StopGroup, UnholdGroup,
@@ -164,6 +164,8 @@ requests! {
     Post   "/groups/{group}"                      CreateGroup      => Changed;
     Post   "/groups/{group}/start"                StartGroup       => Changed;
     Post   "/groups/{group}/start-from"           StartGroupFrom   => Changed;
+    Post   "/groups/{group}/restore"              RestoreGroup     => Changed;
+    Post   "/groups/{group}/refill"               RefillCopy       => Changed;
     Post   "/groups/{group}/stop"                 StopGroup        => Changed;
     Post   "/groups/{group}/restart"              RestartGroup     => Changed;
     Post   "/groups/{group}/move"                 MoveGroup        => Changed;

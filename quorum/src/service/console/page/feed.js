@@ -20,6 +20,8 @@ const WATCHED_GAP_MAX_MS = 20_000;
 export const picture = {
   who: null,
   status: null,
+  /** The copies of replicated groups. */
+  copies: [],
   machines: {},
   versionNotes: [],
   history: new History(),
@@ -60,10 +62,16 @@ function job(rest, work) {
   };
 }
 
+const isReplicated = (group) =>
+  Object.values(group.resources).some(
+    ({ kind, parameters }) => ['postgresql', 'mirror'].includes(kind) || parameters?.standbys === 'yes',
+  );
+
 const readStatus = job(1, async () => {
   const [asked, before] = [Date.now(), stamp];
   if (before === statusStamp && asked - statusAt < STATUS_AGE_MAX_MS) return;
   const status = await get('/status');
+  picture.copies = status.groups.some(isReplicated) ? await get('/copies').catch(() => []) : [];
   watch(status, asked);
   [picture.status, picture.confirmedAt, statusAt, statusStamp] = [status, asked, asked, before];
   askedAt = 0;

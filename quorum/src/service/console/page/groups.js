@@ -106,6 +106,7 @@ function row(group) {
         ' ',
         h('time', { class: 'faint' }, sinceText(sinceOf(group)).trim()),
       ),
+      picture.copies.filter((copy) => copy.group === name).map(copyLine),
       lastMove(name),
     ),
     h(
@@ -115,6 +116,20 @@ function row(group) {
       verbsOf(group).map((verb) => actionButton(verb, name)),
     ),
   );
+}
+
+function copyLine(copy) {
+  const follows = copy.asynchronous && copy.lag_bytes != null;
+  const facts = [
+    follows ? 'asynchronous' : copy.state.replace('-', ' '),
+    copy.primary && 'primary',
+    copy.timeline != null && `timeline ${copy.timeline}`,
+    copy.lag_bytes != null && `${Math.ceil(copy.lag_bytes / 1000)} kB behind`,
+    copy.percent != null && `${copy.percent} %`,
+  ];
+  const remarks = new Set([copy.why, ...(copy.faults ?? []), ...(copy.warnings ?? [])].filter(Boolean));
+  const text = [facts.filter(Boolean).join(', '), ...remarks].join('; ');
+  return h('p', { class: 'faint small' }, `copy on ${copy.node}: ${clip(text, 300)}`);
 }
 
 function lastMove(name) {

@@ -3,6 +3,7 @@
 use super::super::{Service, clock};
 use crate::service::events::time_text;
 use crate::service::requests::DataCopy;
+use quorum_core::level::Level;
 use quorum_core::views::{Group, Node};
 
 impl Service {
@@ -32,9 +33,12 @@ impl Service {
         let record = group.copies.as_ref();
         let is_doubted = record.is_some_and(|one| one.is_doubted(&self.node.views().cluster));
         let is_busy = report.follows.is_some() || report.doing.is_some();
+        let is_flawed = report.flaw.is_some() && report.doing.is_none();
+        let is_named = record.is_some_and(|record| record.names(&node.name));
         let state = match record.filter(|_| !is_doubted) {
             None => "unknown",
-            Some(record) if record.names(&node.name) => "current",
+            Some(_) if is_flawed => "stale",
+            Some(_) if is_named && !report.is_partial => "current",
             Some(_) if is_busy && report.trouble.is_none() => "catching-up",
             Some(_) => "stale",
         };
@@ -44,7 +48,21 @@ impl Service {
         let lacks = lacks.then(|| "it is empty or only partly filled".to_owned());
         let doubt = is_doubted.then(|| "the cluster's log was recovered".to_owned());
         let offline = (!is_heard).then(|| format!("{} is offline", node.name));
+        let holder = group
+            .node()
+            .and_then(|name| self.node.views().nodes.get(name));
+        let leader = holder.and_then(|holder| self.copies.report(holder.number, &group.name));
+        let mut warnings = report.warnings;
+        if holder.is_some_and(|holder| holder.number == node.number) && report.leads.is_some() {
+            warnings.extend(self.missing_protection(group));
+        }
+        let trouble = report.trouble.as_ref().filter(|_| is_named);
         DataCopy {
+            lag_bytes: leader.and_then(|leader| leader.lags.get(&node.name).copied()),
+            timeline: report.timeline,
+            asynchronous: group.replication.is_asynchronous(&node.name) && !is_named,
+            faults: trouble.into_iter().cloned().chain(report.faults).collect(),
+            warnings,
             group: group.name.clone(),
             node: node.name.clone(),
             state: state.to_owned(),
@@ -56,25 +74,57 @@ impl Service {
             why: offline
                 .or(report.trouble)
                 .or(report.doing)
+                .or(report.flaw)
                 .or(doubt)
                 .or(lacks),
         }
     }
 
-    /// A problem for each copy that the next failure could not fall back on.
+    /// What the record of this group cannot protect against yet.
+    fn missing_protection(&self, group: &Group) -> Option<String> {
+        let marks = &group.copies.as_ref()?.marks;
+        let mut all = group.replicated();
+        all.find(|one| {
+            ["postgresql", "mirror"].contains(&&*one.kind) && !marks.contains_key(&one.name)
+        })?;
+        Some(match self.node.views().cluster.has_level(Level::THREE) {
+            true => format!(
+                "a copy that was rolled back or replaced is not noticed until {} restarts or moves",
+                group.name
+            ),
+            false => {
+                "there is no protection against a copy that was rolled back or replaced, or a \
+                      server that is started by hand, until: qctl cluster upgrade"
+                    .to_owned()
+            }
+        })
+    }
+
+    /// A problem for each copy that the next failure could not fall back on, and for each fault.
     pub(in crate::service::node) fn copy_troubles(&self) -> Vec<String> {
         let views = self.node.views();
-        let is_missed = |copy: &DataCopy| {
+        let is_needed = |copy: &DataCopy| {
             let runs = views
                 .groups
                 .get(&copy.group)
                 .is_some_and(|group| group.wanted);
             let has_left = views.nodes.get(&copy.node).is_some_and(|node| node.leaving);
-            runs && !has_left && copy.state != "current"
+            runs && !has_left
         };
-        let copies = self.data_copies().into_iter().filter(is_missed);
-        let problem =
-            |DataCopy { group, node, .. }| format!("{group} has no current copy on {node}");
-        copies.map(problem).collect()
+        let mut problems = Vec::new();
+        for copy in self.data_copies().into_iter().filter(is_needed) {
+            let DataCopy { group, node, .. } = &copy;
+            let follows = copy.state == "catching-up" && copy.lag_bytes.is_some();
+            if copy.asynchronous && !follows {
+                problems.push(format!(
+                    "the asynchronous copy of {group} on {node} does not follow"
+                ));
+            } else if !copy.asynchronous && copy.state != "current" {
+                problems.push(format!("{group} has no current copy on {node}"));
+            }
+            let fault = |fault| format!("{group} on {node}: {fault}");
+            problems.extend(copy.faults.iter().map(fault));
+        }
+        problems
     }
 }

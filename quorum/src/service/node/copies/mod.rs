@@ -7,14 +7,16 @@
 //!                         DRBD, PostgreSQL, …
 //! ```
 //!
-//! The deciding thread only passes values on. Reports are volatile, and no safety depends on them.
+//! The deciding thread only passes values on. Reports are volatile. One that is missing only delays
+//! a copy, and an answer in one names the question that it is for.
 
 mod documents;
+mod part;
 mod refusals;
 mod replica;
 mod report;
 
-pub(super) use refusals::of_surveys;
+pub(super) use refusals::{of_silence, of_surveys};
 pub(super) use report::Reports;
 
 use super::canvass::Question as Asked;
@@ -22,9 +24,9 @@ use super::{Letter, Places, Service, clock, telling};
 use crate::host::now;
 use crate::kinds::Place;
 use crate::kinds::standby::{Peer, Site};
-use quorum_core::change::Verb;
-use quorum_core::copies::{Duty, Others, Question};
+use quorum_core::copies::{Duty, Others, Proposal};
 use quorum_core::ids::{Life, NodeNumber, Position};
+use quorum_core::level::Level;
 use quorum_core::node::{Answer, Message};
 use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
@@ -35,6 +37,8 @@ use std::net::SocketAddr;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+/// The author of every change of a record.
+pub(super) const ASKED_BY: &str = "copies";
 /// The tickets of questions begin here, far above those of people.
 const FIRST_TICKET: u64 = 1 << 62;
 /// The threads get news of the members this often, and news of the database at once.
@@ -51,8 +55,8 @@ const FIRST_GREETING_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) enum Note {
     /// For the owner. The number comes back with the answer.
-    Ask(u64, Question),
-    Report(Report),
+    Ask(u64, Proposal),
+    Report(Box<Report>),
     Trouble(String),
 }
 
@@ -240,11 +244,23 @@ impl Service {
             None if peers.iter().all(has_looked) => Others::Empty,
             None => Others::Unknown,
         };
+        name.clone_into(&mut duty.group);
+        let is_answering = |peer: &&Peer| report(peer).is_some_and(|report| report.is_answering);
+        duty.answering = peers
+            .iter()
+            .filter(is_answering)
+            .map(|peer| peer.name.clone())
+            .collect();
+        duty.keeps_marks = views.cluster.has_level(Level::THREE);
+        duty.acks = group.replication.acks;
         let assignment = group.assignment.as_ref().map(|one| one.at.to_string());
         let primary = peers.iter().find(|peer| group.node() == Some(&peer.name));
-        let leading = primary
-            .and_then(report)
-            .filter(|one| one.leads == assignment);
+        let primary = primary.and_then(report);
+        let leading = primary.filter(|one| one.leads == assignment);
+        let closed = primary.filter(|one| one.closed == assignment);
+        let asked = primary.and_then(|one| one.asks.clone());
+        let answer = |peer: &Peer| Some((peer.name.clone(), report(peer)?.answers.clone()?));
+        let first_level = record.map_or(Level::new(views.cluster.level), |one| one.first_level);
         let place = |resource: &views::Resource| Place {
             kind: resource.kind.clone(),
             cluster: self.seat.name.clone(),
@@ -257,8 +273,27 @@ impl Service {
         };
         Some(Charge {
             keys: leading.map(|one| one.keys.clone()).unwrap_or_default(),
+            closed_keys: closed
+                .map(|one| one.closed_keys.clone())
+                .unwrap_or_default(),
+            lineages: leading
+                .or(closed)
+                .map(|one| one.lineages.clone())
+                .unwrap_or_default(),
+            asked: asked.filter(|asked| asked.split(' ').next() == assignment.as_deref()),
+            answers: peers.iter().filter_map(answer).collect(),
+            is_held: group.held,
             places: group.replicated().map(place).collect(),
             site: Site {
+                group: name.to_owned(),
+                holder: group.node().map(str::to_owned),
+                has_record: record.is_some(),
+                is_confirmed: leading.is_some()
+                    && closed.is_none()
+                    && record.is_some_and(|one| one.names(&me.name)),
+                has_level_three: duty.keeps_marks,
+                keeps_earlier_defaults: first_level < Level::THREE,
+                is_strict: group.replication.is_strict,
                 me: self.peer(group, me, at),
                 peers,
             },
@@ -277,11 +312,18 @@ impl Service {
         let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
         let addresses = addresses.map(|address: SocketAddr| address.ip());
         let views = self.node.views();
+        let is_asynchronous = group.replication.is_asynchronous(&node.name);
+        let facts = report.filter(|_| node.number != self.me);
         Peer {
+            is_asynchronous,
+            facts: facts.map(|one| one.facts.clone()).unwrap_or_default(),
             name: node.name.clone(),
             number: node.number.0,
             addresses: addresses.filter(|one| views.serves_cluster(*one)).collect(),
-            is_present: is_heard && !node.leaving && group.has_copy_on(&node.name),
+            is_present: is_heard
+                && !node.leaving
+                && group.has_copy_on(&node.name)
+                && !is_asynchronous,
             is_following: follows.is_some() && follows == assignment.as_ref(),
         }
     }
@@ -289,10 +331,10 @@ impl Service {
     /// The thread of a group has something to say.
     pub(super) fn copies_noted(&mut self, group: String, note: Note) {
         match note {
-            Note::Ask(number, question) => self.ask_for_record(group, number, question),
+            Note::Ask(number, proposal) => self.ask_for_record(group, number, proposal),
             Note::Report(report) if self.copies.kept.contains_key(&group) => {
                 let own = self.copies.reports.entry(self.me).or_default();
-                own.insert(group, report);
+                own.insert(group, *report);
                 self.send_reports();
             }
             Note::Report(_) => {}
@@ -305,7 +347,7 @@ impl Service {
         }
     }
 
-    fn ask_for_record(&mut self, group: String, number: u64, question: Question) {
+    fn ask_for_record(&mut self, group: String, number: u64, proposal: Proposal) {
         let Some(kept) = self.copies.kept.get_mut(&group) else {
             return;
         };
@@ -314,6 +356,7 @@ impl Service {
         if let Some((abandoned, _)) = kept.asked.replace((ticket, number)) {
             self.node.forget(abandoned);
         }
+        let question = &proposal.question;
         let before = kept.charge.duty.record.iter().flat_map(|one| &one.current);
         let stale = before.filter(|node| !question.current.contains(node));
         let stale: Vec<&str> = stale.map(String::as_str).collect();
@@ -324,13 +367,8 @@ impl Service {
         if !stale.is_empty() {
             reason += &format!(", and no longer on {}", stale.join(", "));
         }
-        let at_ms = clock().clock.wall_ms;
-        let verb = Verb::RecordCopies {
-            group,
-            question,
-            at_ms,
-        };
-        let request = self.request(verb, "copies".into(), reason, false, None);
+        let verb = proposal.into_verb(group, clock().clock.wall_ms);
+        let request = self.request(verb, ASKED_BY.into(), reason, false, None);
         self.node.ask(clock(), ticket, request);
     }
 
@@ -359,7 +397,11 @@ impl Service {
 
     /// Another node reports its copies.
     pub(super) fn copies_reported(&mut self, node: NodeNumber, reports: Reports, wants_ours: bool) {
-        self.copies.reports.insert(node, reports);
+        let before = self.copies.reports.insert(node, reports);
+        if before.as_ref() != self.copies.reports.get(&node) {
+            // A start on that node may be waiting for this one.
+            self.copies.minded.1 = Instant::ZERO;
+        }
         if wants_ours {
             self.send_reports_to(node);
         }

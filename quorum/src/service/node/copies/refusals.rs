@@ -5,7 +5,10 @@ use super::super::prospects::{Prospect, ProspectSeen};
 use crate::kinds::standby::Survey;
 use crate::service::admin::Problem;
 use quorum_core::change::{Verb, code};
+use quorum_core::views::Resource;
 use std::collections::BTreeSet;
+
+const SILENCE: &str = "not every node has checked the place of its copy in time";
 
 impl Service {
     /// Refuses new copies while a member does not know them, or one of their nodes is offline.
@@ -43,20 +46,49 @@ impl Service {
         }
     }
 
-    /// Refuses to start from a copy that its node reports as a mixture.
-    pub(in crate::service::node) fn may_start_from(&self, verb: &Verb) -> Result<(), Problem> {
-        let Verb::StartGroupFrom { group, node, .. } = verb else {
-            return Ok(());
+    /// Refuses to start from a copy that its node reports as a mixture, and to overwrite other
+    /// data.
+    pub(in crate::service::node) fn may_use_copy(&self, verb: &Verb) -> Result<(), Problem> {
+        let report = |group: &str, node: &str| {
+            let number = self.node.views().nodes.get(node)?.number;
+            self.copies.report(number, group)
         };
-        let number = self.node.views().nodes.get(node).map(|node| node.number);
-        let report = number.and_then(|number| self.copies.report(number, group));
-        if !report.is_some_and(|report| report.is_partial) {
-            return Ok(());
+        if let Verb::StartGroupFrom { group, node, .. } | Verb::RestoreGroup { group, node, .. } =
+            verb
+            && report(group, node).is_some_and(|report| report.is_partial)
+        {
+            let what = format!("the copy of {group} on {node} is empty or only partly filled");
+            let next =
+                "put a whole backup there, or bring back a node with a whole copy: qctl status";
+            return Err(Problem::new(code::REFUSED, what, next));
         }
-        let what = format!("the copy of {group} on {node} is empty or only partly filled");
-        let next = "bring back a node with a whole copy: qctl status";
-        Err(Problem::new(code::REFUSED, what, next))
+        if let Verb::RefillCopy { group, node, .. } = verb
+            && report(group, node).is_some_and(|report| report.is_foreign)
+        {
+            let what =
+                format!("{node} holds other data than {group} runs on, which is never overwritten");
+            let next = format!("if nobody needs that data, empty its directory on {node}");
+            return Err(Problem::new(code::REFUSED, what, next));
+        }
+        Ok(())
     }
+}
+
+/// The refusal of a change that makes copies, for the case that a node has not checked their
+/// places.
+pub(in crate::service::node) fn of_silence(verb: &Verb) -> Option<Problem> {
+    let resources = if let Verb::CreateGroup { resources, .. } = verb {
+        resources.as_slice()
+    } else if let Verb::AddResource { resource, .. } = verb {
+        std::slice::from_ref(resource)
+    } else {
+        return None;
+    };
+    let new = resources
+        .iter()
+        .find(|one| Resource::replicates(&one.kind, None))?;
+    let what = format!("{}: {SILENCE}. Nothing was written", new.name);
+    Some(Problem::new(code::REFUSED, what, "repeat the command"))
 }
 
 /// Why new copies cannot be made, by what the nodes have found in their places.
@@ -72,17 +104,14 @@ pub(in crate::service::node) fn of_surveys(
     names.into_iter().find_map(|name| {
         let found = all.clone().filter(|(one, ..)| *one == name);
         let found: Vec<(&str, &Survey)> = found.map(|(_, node, survey)| (node, survey)).collect();
-        let silent = || {
-            let why = "not every node has checked the place of its copy in time";
-            (!all_have_answered).then(|| (why.to_owned(), "repeat the command"))
-        };
-        let (why, next) = obstacle(&found).or_else(silent)?;
+        let silent = || (!all_have_answered).then(|| (SILENCE.to_owned(), "repeat the command"));
+        let (why, next) = obstacle(&found, all_have_answered).or_else(silent)?;
         let what = format!("{name}: {why}. Nothing was written");
         Some(Problem::new(code::REFUSED, what, next))
     })
 }
 
-fn obstacle(found: &[(&str, &Survey)]) -> Option<(String, &'static str)> {
+fn obstacle(found: &[(&str, &Survey)], are_all: bool) -> Option<(String, &'static str)> {
     let each = |of: &dyn Fn(&Survey) -> Option<String>| {
         let found = found
             .iter()
@@ -97,6 +126,14 @@ fn obstacle(found: &[(&str, &Survey)]) -> Option<(String, &'static str)> {
     };
     if let (1.., text) = each(&|survey| survey.refusal.clone()) {
         return Some((text, "fix that, and repeat the command"));
+    }
+    if are_all
+        && found
+            .iter()
+            .all(|(_, survey)| survey.is_source == Some(false))
+    {
+        let why = "--from names none of the nodes of the mirror".to_owned();
+        return Some((why, "name the node whose data is to stay"));
     }
     if let (2.., text) = each(&|survey| survey.bytes.map(|bytes| format!("{bytes} bytes"))) {
         let why = format!("the volumes have different sizes ({text})");

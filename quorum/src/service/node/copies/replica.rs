@@ -1,23 +1,19 @@
 //! The thread of one replicated group: it looks at this node's copies, asks the [`Steward`] for the
-//! next step, and carries that out.
-//!
-//! | file of a resource | meaning |
-//! |---|---|
-//! | `follows`, until the next boot | the assignment whose primary it follows |
-//! | `history`, durable | the last accepted loss that it has followed or was promoted after |
+//! next action, and carries that out.
 
 use super::Note;
+use super::part::Part;
 use super::report::{Keys, Report};
-use crate::kinds::standby::gate::{self, Verdict};
-use crate::kinds::standby::{self, Sight, Site, Source, Stand, Standby, files};
+use crate::kinds::standby::gate::{self, Leave};
+use crate::kinds::standby::{Progress, Sight, Site, files};
 use crate::kinds::{Outcome, Place, Trouble};
 use crate::service::node::Places;
-use crate::service::random;
-use data_encoding::HEXLOWER;
-use quorum_core::copies::{Data, Duty, Look, Question, Role, Step, Steward};
+use quorum_core::copies::{
+    Action, Data, Duty, Inspection, Lack, Lineage, Phase, Question, Role, Steward,
+};
 use quorum_core::ids::Position;
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -25,8 +21,14 @@ use std::time::{Duration, Instant};
 
 /// The time between two looks where the group is elsewhere.
 const STANDBY_EVERY: Duration = Duration::from_millis(500);
-/// The same while a resource may be about to ask for its promotion.
-const STARTING_EVERY: Duration = Duration::from_millis(30);
+/// An action is repeated no sooner than this.
+const REPEAT_AFTER: Duration = Duration::from_millis(30);
+/// For this long after a start or a stop has moved on, copies are inspected ten times as often.
+const HURRY_FOR: Duration = Duration::from_secs(3);
+/// The marks in the record follow the writes at this interval.
+const MARK_EVERY: Duration = Duration::from_mins(1);
+/// Lags are reported this often, because each change goes to all nodes.
+const LAGS_EVERY: Duration = Duration::from_secs(1);
 /// A question without an answer is asked anew after this time.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// The pause after a step that has failed doubles from the first to the second.
@@ -41,27 +43,37 @@ const TEXT_MAX: usize = 400;
 pub(super) struct Charge {
     pub(super) duty: Duty,
     pub(super) site: Site,
+    /// An operator holds the group.
+    pub(super) is_held: bool,
     /// The replicated resources.
     pub(super) places: Vec<Place>,
     /// The passwords of those that are primary on the node that has the group.
     pub(super) keys: Keys,
+    /// The same for its closed primaries.
+    pub(super) closed_keys: Keys,
+    /// The histories of all its primaries.
+    pub(super) lineages: BTreeMap<String, String>,
+    /// What that node asks under.
+    pub(super) asked: Option<String>,
+    /// The last answer of each other node: its question, and its histories by resource.
+    pub(super) answers: BTreeMap<String, (String, BTreeMap<String, String>)>,
 }
 
 impl Charge {
-    fn assignment(&self) -> Option<Position> {
+    pub(super) fn assignment(&self) -> Option<Position> {
         self.duty.assignment.as_ref().map(|one| one.at)
     }
 
     /// The assignment, as text, if the group is on this node.
-    fn own_assignment(&self) -> Option<String> {
+    pub(super) fn own_assignment(&self) -> Option<String> {
         let assignment = self.duty.assignment.as_ref();
         let own = assignment.filter(|one| one.node == self.duty.me);
         own.map(|one| one.at.to_string())
     }
 
-    /// The last accepted loss.
-    fn history(&self) -> Option<String> {
-        Some(self.duty.record.as_ref()?.accepted?.to_string())
+    /// The history of this resource's primary on another node.
+    pub(super) fn lineage(&self, resource: &str) -> Option<Lineage> {
+        self.lineages.get(resource)?.parse().ok()
     }
 }
 
@@ -95,7 +107,10 @@ pub(super) fn start(
             charge,
             answer: None,
             end: None,
-            report: Report::default(),
+            report: Report {
+                is_answering: true,
+                ..Report::default()
+            },
             sent: None,
             filling: None,
         };
@@ -143,7 +158,7 @@ impl Post {
     fn send_report(&mut self) {
         if self.sent.as_ref() != Some(&self.report) {
             self.sent = Some(self.report.clone());
-            (self.tell)(Note::Report(self.report.clone()));
+            (self.tell)(Note::Report(Box::new(self.report.clone())));
         }
     }
 
@@ -174,96 +189,6 @@ impl Post {
     }
 }
 
-/// This node's copy of one resource.
-struct Part {
-    place: Place,
-    folder: PathBuf,
-    notes: PathBuf,
-    standby: Box<dyn Standby>,
-    /// The open wish for a promotion at the last look.
-    wish: Option<String>,
-}
-
-impl Part {
-    fn open(place: &Place, notes: PathBuf) -> Result<Self, Trouble> {
-        let folder = place.folder.clone().unwrap_or_default();
-        files::make_folder(&folder)?;
-        files::make_folder(&notes)?;
-        Ok(Self {
-            standby: standby::open(place.clone(), notes.clone())?,
-            place: place.clone(),
-            folder,
-            notes,
-            wish: None,
-        })
-    }
-
-    fn retire(mut self, site: &Site) -> Outcome {
-        self.standby.retire(site)?;
-        for folder in [&self.folder, &self.notes] {
-            fs::remove_dir_all(folder).map_err(files::at(folder))?;
-            let _has_others = folder.parent().map(fs::remove_dir);
-        }
-        Ok(())
-    }
-
-    /// Whether a loss was accepted that this copy knows nothing of.
-    fn is_behind(&self, charge: &Charge) -> bool {
-        let history = charge.history();
-        history.is_some() && files::read(&self.notes.join("history")) != history
-    }
-
-    fn note_history(&self, charge: &Charge) -> Outcome {
-        match charge.history().filter(|_| self.is_behind(charge)) {
-            Some(history) => files::keep(&self.notes.join("history"), &history),
-            None => Ok(()),
-        }
-    }
-
-    fn look(&mut self, charge: &Charge) -> Result<(Look, Option<u16>), Trouble> {
-        let own = charge.own_assignment();
-        self.wish = own.and_then(|own| gate::open_wish(&self.folder, &own));
-        let Sight {
-            data,
-            stand,
-            links,
-            filled,
-        } = self.standby.look(&charge.site)?;
-        let followed = || files::read(&self.folder.join("follows"))?.parse().ok();
-        let role = match stand {
-            Stand::Apart => Role::Apart,
-            Stand::Standby => Role::Follows(followed()),
-            Stand::Primary => Role::Primary,
-        };
-        let look = Look {
-            data,
-            role,
-            wants_promotion: self.wish.is_some(),
-            links,
-        };
-        Ok((look, filled))
-    }
-
-    fn answer(&mut self, verdict: Verdict<'_>) -> Outcome {
-        let wish = self.wish.take();
-        wish.map_or(Ok(()), |wish| gate::answer(&self.folder, &wish, verdict))
-    }
-
-    fn promote(&mut self, charge: &Charge) -> Outcome {
-        let (is_forced, own) = (self.is_behind(charge), charge.own_assignment());
-        let own = own.unwrap_or_default();
-        if gate::key(&self.folder, &own).is_none() {
-            let key = random::bytes::<24>().map_err(|why| Trouble(why.to_string()))?;
-            gate::set_key(&self.folder, &own, &HEXLOWER.encode(&key))?;
-        }
-        match self.standby.prepare(&charge.site, is_forced) {
-            Ok(()) if is_forced => self.answer(Verdict::Force),
-            Ok(()) => self.answer(Verdict::Yes),
-            Err(Trouble(why)) => self.answer(Verdict::No(&line(&why))),
-        }
-    }
-}
-
 struct Replica {
     post: Post,
     notes: PathBuf,
@@ -277,6 +202,11 @@ struct Replica {
     pause: Duration,
     /// Since when something has been wrong.
     trouble: Option<Instant>,
+    /// The last action.
+    last: Option<Action>,
+    /// The duty when it last changed, and since when its assignment and its record have been so.
+    known: (Duty, Instant, Instant),
+    lags_at: Option<Instant>,
 }
 
 impl Replica {
@@ -291,6 +221,9 @@ impl Replica {
             rests: None,
             pause: PAUSE_MIN,
             trouble: None,
+            last: None,
+            known: (Duty::default(), Instant::now(), Instant::now()),
+            lags_at: None,
         }
     }
 
@@ -318,7 +251,11 @@ impl Replica {
         let (why, since) = (line(why), *self.trouble.get_or_insert_with(Instant::now));
         self.post.report.doing = None;
         if since.elapsed() < TROUBLE_AFTER {
-            return PAUSE_MIN;
+            return if self.hurries() {
+                PAUSE_MIN / 10
+            } else {
+                PAUSE_MIN
+            };
         }
         if self.post.report.trouble.replace(why.clone()).is_none() {
             (self.post.tell)(Note::Trouble(why));
@@ -326,66 +263,114 @@ impl Replica {
         STANDBY_EVERY
     }
 
-    /// One look and at most one step. Returns the pause before the next turn.
+    /// Whether a start or a stop on this node has moved on a moment ago.
+    fn hurries(&self) -> bool {
+        let changes = self.parts.iter().map(Part::changed_at);
+        let last = changes.fold(self.known.1, Instant::max);
+        self.post.charge.own_assignment().is_some() && last.elapsed() < HURRY_FOR
+    }
+
+    /// One look and at most one action. Returns the pause before the next turn.
     fn turn(&mut self) -> Result<Duration, Trouble> {
         let charge = self.post.charge.clone();
-        if let Some(steps) = self.answer() {
-            if steps.is_empty() {
+        if let Some((is_entry, actions)) = self.answer() {
+            if !is_entry {
                 // A refused question is not repeated at once: each takes room in the log.
                 return Ok(PAUSE_MIN);
             }
-            for step in steps {
-                self.carry_out(&charge, step)?;
+            for action in actions {
+                self.carry_out(&charge, action)?;
             }
         }
-        // The steps that an answer allows name parts by their index.
+        // The actions that an answer allows name parts by their index.
         if self.asked.is_none() {
             self.open_parts(&charge)?;
         }
-        let looks = self.looks(&charge)?;
+        self.take_note(&charge)?;
+        let copies = self.inspect(&charge)?;
         let mut duty = charge.duty.clone();
         duty.is_forced = self.parts.iter().any(|part| part.is_behind(&charge));
-        let step = self.steward.next(&duty, &looks);
+        duty.is_mark_due = self.known.2.elapsed() >= MARK_EVERY;
+        let action = self.steward.decide(&duty, &copies);
         let is_resting = self.rests.is_some_and(|(assignment, until)| {
             assignment == charge.assignment() && Instant::now() < until
         });
-        match step {
-            Some(Step::Follow(_)) if is_resting => return Ok(PAUSE_MIN),
-            Some(step) => {
-                let goes_on = self.carry_out(&charge, step)?;
-                // A step that changes nothing must not be repeated without a pause.
-                return Ok(if goes_on {
-                    STARTING_EVERY
-                } else {
-                    STANDBY_EVERY
+        let before = std::mem::replace(&mut self.last, action.clone());
+        match action {
+            Some(Action::Follow(_) | Action::Continue(_)) if is_resting => return Ok(PAUSE_MIN),
+            Some(action) => {
+                // An action that changes nothing must not be repeated without a pause.
+                let is_again = before.as_ref() == Some(&action);
+                self.post.send_report();
+                return Ok(match self.carry_out(&charge, action)? {
+                    false => STANDBY_EVERY,
+                    true if is_again => REPEAT_AFTER,
+                    true => Duration::ZERO,
                 });
             }
             None => {}
         }
         let (is_mine, mut pause) = (charge.own_assignment().is_some(), STANDBY_EVERY);
-        for (part, look) in self.parts.iter_mut().zip(&looks).filter(|_| is_mine) {
-            if look.role == Role::Primary {
+        let speed = if self.hurries() { 10 } else { 1 };
+        for (part, copy) in self.parts.iter_mut().zip(&copies) {
+            if duty.is_fresh && duty.assignment.is_none() {
+                part.standby.rest()?;
+            }
+            if is_mine && copy.is_open() {
                 if gate::is_forced(&part.folder) && self.asked.is_none() {
                     part.note_history(&charge)?;
                 }
                 part.standby.tend(&charge.site)?;
             }
-            pause = pause.min(part.standby.interval());
+            if is_mine {
+                pause = pause.min(part.standby.interval() / speed);
+            }
         }
         (self.trouble, self.post.report.trouble) = (None, None);
         Ok(pause)
     }
 
-    /// The steps that the answer to the open question allows, if it has come.
-    fn answer(&mut self) -> Option<Vec<Step>> {
+    /// Whether the answer to the open question is an entry, and what it allows, if it has come.
+    fn answer(&mut self) -> Option<(bool, Vec<Action>)> {
         let answer = self.post.answer.take();
         let (number, question, since) = self.asked.take()?;
         match answer.filter(|(to, _)| *to == number) {
-            Some((_, entry)) => return Some(self.steward.answered(&question, entry)),
+            Some((_, entry)) => {
+                return Some((entry.is_some(), self.steward.recorded(&question, entry)));
+            }
             None if since.elapsed() > ANSWER_MAX => self.steward.give_up(),
             None => self.asked = Some((number, question, since)),
         }
         None
+    }
+
+    /// Notes the times of changes, and has the data read anew for a question or another start.
+    fn take_note(&mut self, charge: &Charge) -> Outcome {
+        let (known, assigned_at, recorded_at) = &mut self.known;
+        let starts = |duty: &Duty| {
+            let marks = duty.record.iter().flat_map(|one| one.marks.values());
+            Vec::from_iter(marks.map(|mark| mark.start))
+        };
+        let is_new = starts(known) != starts(&charge.duty);
+        if known.assignment != charge.duty.assignment {
+            *assigned_at = Instant::now();
+        }
+        if known.record != charge.duty.record {
+            *recorded_at = Instant::now();
+        }
+        known.clone_from(&charge.duty);
+        if is_new || self.open_question(charge).is_some() {
+            for part in &mut self.parts {
+                part.standby.refresh(false)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The question of the node that has the group, unless this node has answered it.
+    fn open_question(&self, charge: &Charge) -> Option<String> {
+        let answered = self.post.report.answers.as_ref().map(|(to, _)| to);
+        charge.asked.clone().filter(|asked| Some(asked) != answered)
     }
 
     /// Brings the parts in line with the group's resources.
@@ -412,13 +397,14 @@ impl Replica {
         Ok(())
     }
 
-    fn looks(&mut self, charge: &Charge) -> Result<Vec<Look>, Trouble> {
-        let (mut looks, mut filled) = (Vec::new(), Vec::new());
+    fn inspect(&mut self, charge: &Charge) -> Result<Vec<Inspection>, Trouble> {
+        let (mut copies, mut sights) = (Vec::new(), Vec::new());
+        let question = self.open_question(charge);
         for part in &mut self.parts {
-            match part.look(charge) {
-                Ok((look, how_far)) => {
-                    looks.push(look);
-                    filled.extend(how_far);
+            match part.inspect(charge) {
+                Ok((copy, sight)) => {
+                    copies.push(copy);
+                    sights.push(sight);
                 }
                 Err(why) => {
                     // A start would otherwise wait for its whole time limit, and not learn the reason.
@@ -426,101 +412,194 @@ impl Replica {
                         .trouble
                         .is_some_and(|since| since.elapsed() >= TROUBLE_AFTER)
                     {
-                        part.answer(Verdict::No(&line(&why.0)))?;
+                        part.refuse(&why.0)?;
+                        let answers = &mut self.post.report.answers;
+                        *answers = question.map(|to| (to, BTreeMap::new())).or(answers.take());
                     }
                     return Err(why);
                 }
             }
         }
-        self.post.fill(filled.into_iter().min());
-        let own = charge.own_assignment();
-        let key = |(part, look): (&Part, &Look)| {
-            let key = gate::key(&part.folder, own.as_ref()?);
-            Some((
-                part.place.resource.clone(),
-                key.filter(|_| look.role == Role::Primary)?,
-            ))
+        let questions: Vec<String> = self.parts.iter().filter_map(Part::question).collect();
+        let asks = Some(questions.join(", ")).filter(|asks| !asks.is_empty());
+        for copy in &mut copies {
+            let answers = charge.answers.iter();
+            let answers = answers.filter(|(_, (to, _))| Some(to) == asks.as_ref());
+            let lineage = |all: &BTreeMap<String, String>| all.get(&copy.resource)?.parse().ok();
+            let answers = answers.map(|(node, (_, all))| (node.clone(), lineage(all)));
+            copy.answers = answers.collect();
+        }
+        // A copy that an earlier primary can still write to does not know how far it will come.
+        let is_settled = |copy: &Inspection| match copy.look.role {
+            Role::Apart => true,
+            Role::Follows(at) => {
+                at == charge.assignment() && (copy.lineage.is_some() || !copy.starts_closed)
+            }
+            Role::Primary => false,
         };
-        let follows = |look: &Look| look.role == Role::Follows(charge.assignment());
-        let follows = charge.assignment().filter(|_| looks.iter().all(follows));
-        let report = &mut self.post.report;
-        report.keys = Keys(self.parts.iter().zip(&looks).filter_map(key).collect());
-        report.leads = own.filter(|_| !report.keys.0.is_empty());
-        report.follows = follows.map(|at| at.to_string());
-        report.has_looked = true;
-        report.has_data = looks.iter().any(|look| look.data == Data::Whole);
-        report.is_whole = looks.iter().all(|look| look.data == Data::Whole);
-        report.is_partial = looks
-            .iter()
-            .any(|look| matches!(look.data, Data::Empty | Data::Partial));
-        report.doing = None;
-        Ok(looks)
+        if let Some(question) = question.filter(|_| copies.iter().all(is_settled)) {
+            let whole = copies.iter().filter(|copy| copy.look.data == Data::Whole);
+            let text = |copy: &Inspection| {
+                Some((copy.resource.clone(), copy.lineage.as_ref()?.to_string()))
+            };
+            self.post.report.answers = Some((question, whole.filter_map(text).collect()));
+        }
+        self.post.report.asks = asks;
+        self.report_roles(charge, &copies);
+        self.report_health(charge, &copies, sights);
+        Ok(copies)
     }
 
-    /// Returns whether the next step may follow soon.
-    fn carry_out(&mut self, charge: &Charge, step: Step) -> Result<bool, Trouble> {
+    fn report_roles(&mut self, charge: &Charge, copies: &[Inspection]) {
+        let (own, report) = (charge.own_assignment(), &mut self.post.report);
+        let keys = |is_meant: fn(&Inspection) -> bool| {
+            let meant = self
+                .parts
+                .iter()
+                .zip(copies)
+                .filter(|(_, copy)| is_meant(copy));
+            let key = |(part, copy): (&Part, &Inspection)| {
+                Some((
+                    copy.resource.clone(),
+                    gate::key(&part.folder, own.as_ref()?)?,
+                ))
+            };
+            Keys(meant.filter_map(key).collect())
+        };
+        report.keys = keys(Inspection::is_open);
+        report.closed_keys = keys(|copy| copy.phase == Phase::Closed);
+        report.leads = own.clone().filter(|_| !report.keys.0.is_empty());
+        report.closed = own.filter(|_| !report.closed_keys.0.is_empty());
+        let history = |copy: &Inspection| {
+            let mut lineage = copy
+                .lineage
+                .clone()
+                .filter(|_| copy.look.role == Role::Primary)?;
+            // Standbys need only the starts, and the position changes all the time.
+            lineage.position = 0;
+            Some((copy.resource.clone(), lineage.to_string()))
+        };
+        report.lineages = copies.iter().filter_map(history).collect();
+        let looks = || copies.iter().map(|copy| &copy.look);
+        let follows = charge.assignment();
+        let follows = follows.filter(|_| looks().all(|look| look.role == Role::Follows(follows)));
+        report.follows = follows.map(|at| at.to_string());
+        report.has_looked = true;
+        report.has_data = looks().any(|look| look.data == Data::Whole);
+        report.is_whole = looks().all(|look| look.data == Data::Whole);
+        report.is_partial = looks().any(|look| matches!(look.data, Data::Empty | Data::Partial));
+        report.doing = None;
+    }
+
+    fn report_health(&mut self, charge: &Charge, copies: &[Inspection], sights: Vec<Sight>) {
+        self.post
+            .fill(sights.iter().filter_map(|sight| sight.filled).min());
+        let (record, report) = (charge.duty.record.as_ref(), &mut self.post.report);
+        let lack = |copy: &Inspection| {
+            let lineage = copy
+                .lineage
+                .as_ref()
+                .filter(|_| copy.look.role != Role::Primary)?;
+            lineage.lacks(record?.marks.get(&copy.resource)?)
+        };
+        let is_named = record.is_some_and(|record| record.names(&charge.duty.me));
+        let mut lacks = copies.iter().filter_map(lack);
+        let lack = lacks.find(|lack| is_named || *lack == Lack::OtherData);
+        report.is_foreign = lack == Some(Lack::OtherData);
+        let flaw = sights.iter().find_map(|sight| sight.flaw.as_deref());
+        report.flaw = flaw.map(line).or(lack.map(|lack| format!("it {lack}")));
+        let lines = |of: fn(&Sight) -> &Vec<String>| {
+            sights.iter().flat_map(of).map(|text| line(text)).collect()
+        };
+        report.faults = lines(|sight| &sight.faults);
+        report.warnings = lines(|sight| &sight.warnings);
+        report.timeline = sights.iter().find_map(|sight| sight.timeline);
+        let mut lags = BTreeMap::new();
+        for (node, (_, lag)) in sights.iter().flat_map(|sight| &sight.replayed) {
+            *lags.entry(node.clone()).or_default() += *lag;
+        }
+        let is_due = self.lags_at.is_none_or(|at| at.elapsed() > LAGS_EVERY);
+        if is_due || !lags.keys().eq(report.lags.keys()) {
+            (report.lags, self.lags_at) = (lags, Some(Instant::now()));
+        }
+        let facts = copies.iter().zip(sights);
+        report.facts = facts
+            .map(|(copy, sight)| (copy.resource.clone(), sight.facts))
+            .collect();
+    }
+
+    /// Returns whether the next action may follow soon.
+    fn carry_out(&mut self, charge: &Charge, action: Action) -> Result<bool, Trouble> {
         let (site, began, post) = (&charge.site, charge.assignment(), &mut self.post);
         let mut progress = |doing: &str, filled| post.progress(began, doing, filled);
-        match step {
-            Step::Ask(question) => {
+        let (index, done) = match action {
+            Action::Record(proposal) => {
                 self.questions += 1;
-                self.asked = Some((self.questions, question.clone(), Instant::now()));
-                (self.post.tell)(Note::Ask(self.questions, question));
+                self.asked = Some((self.questions, proposal.question.clone(), Instant::now()));
+                (self.post.tell)(Note::Ask(self.questions, proposal));
                 // The answer wakes this thread.
                 return Ok(false);
             }
-            Step::Create(index) => {
+            Action::Follow(index) => return self.follow(charge, index, true),
+            Action::Continue(index) => return self.follow(charge, index, false),
+            Action::Part(index) => return self.parts[index].part(site).map(|()| true),
+            Action::Create(index) => (index, self.parts[index].standby.create(site, &mut progress)),
+            Action::WaitFor(index, nodes) => {
                 let part = &mut self.parts[index];
-                if let Err(Trouble(why)) = part.standby.create(site, &mut progress) {
-                    part.answer(Verdict::No(&line(&why)))?;
+                match part.standby.wait_for(site, &nodes) {
+                    Err(why) if part.is_closed() => (index, Err(why)),
+                    done => return done.map(|()| true),
                 }
             }
-            Step::Follow(index) => return self.follow(charge, index),
-            Step::Part(index) => {
-                let part = &mut self.parts[index];
-                files::remove(&part.folder.join("follows"))?;
-                part.standby.part(site)?;
+            Action::WaitForAny(index, nodes, acks) => {
+                let standby = &mut self.parts[index].standby;
+                return standby.wait_for_any(site, &nodes, acks).map(|()| true);
             }
-            Step::WaitFor(index, nodes) => self.parts[index].standby.wait_for(site, &nodes)?,
-            Step::Promote(index) => self.parts[index].promote(charge)?,
-            Step::Refuse(index, why) => self.parts[index].answer(Verdict::No(&why))?,
-        }
+            Action::Promote(index, awaited) => (index, self.parts[index].promote(charge, &awaited)),
+            Action::Open(index) => {
+                let part = &mut self.parts[index];
+                let opened = part.standby.open(site);
+                (index, opened.and_then(|()| part.leave(Leave::Open)))
+            }
+            Action::Finish(index) => return self.parts[index].leave(Leave::Finish).map(|()| true),
+            Action::Refuse(index, why) => (index, Err(Trouble(why))),
+            other => return Err(Trouble(format!("{other:?} is unknown to this program"))),
+        };
+        done.or_else(|Trouble(why)| self.parts[index].refuse(&why))?;
         Ok(true)
     }
 
-    fn follow(&mut self, charge: &Charge, index: usize) -> Result<bool, Trouble> {
-        let (part, post) = (&mut self.parts[index], &mut self.post);
-        let (site, assignment) = (&charge.site, charge.duty.assignment.as_ref());
-        let peer = assignment.and_then(|one| site.peers.iter().find(|peer| peer.name == one.node));
-        // The key comes when the primary is promoted.
-        let key = charge.keys.0.get(&part.place.resource);
-        let (Some(assignment), Some(peer), Some(key)) = (assignment, peer, key) else {
+    /// `may_give_up`: the copy may be rewound or filled.
+    fn follow(
+        &mut self,
+        charge: &Charge,
+        index: usize,
+        may_give_up: bool,
+    ) -> Result<bool, Trouble> {
+        let (at, post) = (charge.assignment(), &mut self.post);
+        let mut progress = |doing: &str, filled| post.progress(at, doing, filled);
+        let progress: &mut Progress<'_> = &mut progress;
+        let Some(followed) = self.parts[index].follow(charge, may_give_up.then_some(progress))
+        else {
             return Ok(false);
         };
-        let anew = part.is_behind(charge);
-        let mut progress = |doing: &str, filled| post.progress(Some(assignment.at), doing, filled);
-        files::put(&part.folder.join("follows"), &assignment.at.to_string())?;
-        let followed = part
-            .standby
-            .follow(site, &Source { peer, key, anew }, &mut progress);
-        // A copy that drops its connection at once is not set up again at once either.
+        // A copy that drops its connection at once is not set up again at once either. A closed
+        // primary does not wait long.
         let is_again = self.rests.is_some_and(|(earlier, until)| {
-            earlier == Some(assignment.at) && until.elapsed() < 2 * PAUSE_MAX
+            earlier == at && until.elapsed() < 2 * PAUSE_MAX && may_give_up
         });
         self.pause = if is_again {
             PAUSE_MAX.min(self.pause * 2)
         } else {
             PAUSE_MIN
         };
-        self.rests = Some((Some(assignment.at), Instant::now() + self.pause));
-        followed?;
-        part.note_history(charge)?;
-        Ok(true)
+        self.rests = Some((at, Instant::now() + self.pause));
+        followed.map(|()| true)
     }
 }
 
 /// A text from a tool, as one bounded line.
-fn line(text: &str) -> String {
+pub(super) fn line(text: &str) -> String {
     let plain = |c: char| if c.is_control() { ' ' } else { c };
     text.chars().map(plain).take(TEXT_MAX).collect()
 }

@@ -1,5 +1,6 @@
 //! What a node reports of its copies to the other nodes.
 
+use crate::kinds::standby::Facts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,6 +30,30 @@ pub(in crate::service::node) struct Report {
     pub(super) percent: Option<u8>,
     pub(super) left_s: Option<u64>,
     pub(super) trouble: Option<String>,
+
+    /// Its program answers questions, and can continue with a closed primary.
+    pub(super) is_answering: bool,
+    /// The assignment under which some of the copies are closed primaries.
+    pub(super) closed: Option<String>,
+    /// Their passwords. An older program would begin to follow if they were among the others.
+    pub(super) closed_keys: Keys,
+    /// The histories of its primaries, by resource.
+    pub(super) lineages: BTreeMap<String, String>,
+    /// It wants to know how far the other copies are. The text begins with its assignment.
+    pub(super) asks: Option<String>,
+    /// The last such question of another node, and the histories that were found after it.
+    pub(super) answers: Option<(String, BTreeMap<String, String>)>,
+    /// What its copies let the others know, by resource.
+    pub(super) facts: BTreeMap<String, Facts>,
+    /// Of a primary: how many bytes each other copy is behind.
+    pub(super) lags: BTreeMap<String, u64>,
+    pub(super) timeline: Option<u32>,
+    /// One of the copies is other data than the record speaks of.
+    pub(super) is_foreign: bool,
+    /// Why its copies are not to be called current.
+    pub(super) flaw: Option<String>,
+    pub(super) faults: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 /// Passwords, which travel only between the nodes and are never printed.

@@ -1,0 +1,278 @@
+//! What a copy holds: whose data it is, through which starts it has come, and how far it reaches.
+//!
+//! Every start of a primary gets a random name. A position means the same data in two copies only
+//! under the same start, because two starts can write different data at one position.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+/// A lineage remembers at most this many starts.
+const STARTS_MAX: usize = 32;
+
+/// The marks of a group, by the names of its resources.
+pub type Marks = BTreeMap<String, Mark>;
+
+/// A point in the history of some data. The record has one that every current copy contains.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub struct Mark {
+    /// Tells this data apart from unrelated data.
+    pub identity: u64,
+    /// The name of a start.
+    pub start: u64,
+    /// A position under that start.
+    pub position: u64,
+}
+
+/// The history of one copy.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub struct Lineage {
+    /// Tells this data apart from unrelated data.
+    pub identity: u64,
+    /// The name of each start and the position at which it began to write, the oldest first. A
+    /// standby may list starts that it has not reached yet.
+    pub starts: Vec<(u64, u64)>,
+    /// The end of its data.
+    pub position: u64,
+}
+
+/// Why a copy does not contain a mark.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Lack {
+    /// It has another identity.
+    OtherData,
+    /// It has never been through the marked start.
+    OtherHistory,
+    /// It ends before the marked position.
+    RolledBack,
+}
+
+/// Words that follow "the copy".
+impl fmt::Display for Lack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OtherData => "holds other data than the group has last run on",
+            Self::OtherHistory => "is from before the group's last start, or on another history",
+            Self::RolledBack => "was put back to an earlier state",
+        })
+    }
+}
+
+impl Lineage {
+    /// The name of a start that equals no other, not even itself.
+    pub const UNKNOWN: u64 = 0;
+    /// The name of everything that was written before starts had names.
+    pub const FIRST: u64 = 1;
+
+    /// Data with these starts, or data from before starts had names if there are none.
+    #[must_use]
+    pub fn new(identity: u64, mut starts: Vec<(u64, u64)>, position: u64) -> Self {
+        if starts.is_empty() {
+            starts.push((Self::FIRST, 0));
+        }
+        Self {
+            identity,
+            starts,
+            position,
+        }
+    }
+
+    /// Adds a start at the end of the data. The start of `kept` is never forgotten.
+    pub fn begin(&mut self, name: u64, kept: Option<&Mark>) {
+        let end = self.position;
+        self.starts.retain(|(_, began)| *began <= end);
+        self.starts.push((name, end));
+        while self.starts.len() > STARTS_MAX {
+            if kept.is_some_and(|mark| mark.start == self.starts[0].0) {
+                // The second line still says where the kept start ends.
+                self.starts[1].0 = Self::UNKNOWN;
+                self.starts.remove(2);
+            } else {
+                self.starts.remove(0);
+            }
+        }
+    }
+
+    /// The position at which the start after this one began; `None` if this one is not listed.
+    fn end_of(&self, start: u64) -> Option<u64> {
+        let mut from = self.starts.iter().skip_while(|(name, _)| *name != start);
+        from.next().filter(|_| start != Self::UNKNOWN)?;
+        Some(from.next().map_or(u64::MAX, |(_, began)| *began))
+    }
+
+    /// How far the copy has come under this start; `None` if that is not one of its starts.
+    #[must_use]
+    pub fn reach(&self, start: u64) -> Option<u64> {
+        Some(self.end_of(start)?.min(self.position))
+    }
+
+    /// Why the copy does not contain this mark; `None` if it does.
+    #[must_use]
+    pub fn lacks(&self, mark: &Mark) -> Option<Lack> {
+        match self.reach(mark.start) {
+            _ if self.identity != mark.identity => Some(Lack::OtherData),
+            None => Some(Lack::OtherHistory),
+            Some(reach) => (reach < mark.position).then_some(Lack::RolledBack),
+        }
+    }
+
+    /// The position up to which this copy and a primary certainly have the same data.
+    #[must_use]
+    pub fn shared_with(&self, primary: &Self) -> Option<u64> {
+        let shared = |(name, _): &(u64, u64)| Some(self.reach(*name)?.min(primary.end_of(*name)?));
+        let shared = self.starts.iter().filter_map(shared).max();
+        shared.filter(|_| self.identity == primary.identity)
+    }
+
+    /// Whether the copy can follow this primary as it is.
+    #[must_use]
+    pub fn is_beginning_of(&self, primary: &Self) -> bool {
+        self.shared_with(primary) == Some(self.position)
+    }
+
+    /// This position under the last start.
+    #[must_use]
+    pub fn mark(&self, position: u64) -> Mark {
+        Mark {
+            identity: self.identity,
+            start: self.starts.last().map_or(Self::FIRST, |(name, _)| *name),
+            position,
+        }
+    }
+}
+
+/// Hexadecimal numbers with `/` between them.
+fn numbers<const N: usize>(text: &str) -> Result<[u64; N], String> {
+    let numbers = text.split('/').map(|one| u64::from_str_radix(one, 16).ok());
+    let numbers: Option<Vec<u64>> = numbers.take(N + 1).collect();
+    let numbers = numbers.and_then(|all| all.try_into().ok());
+    numbers.ok_or_else(|| format!("is not {N} hexadecimal numbers"))
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:x}/{:x}/{:x}",
+            self.identity, self.start, self.position
+        )
+    }
+}
+
+impl FromStr for Mark {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let [identity, start, position] = numbers(text)?;
+        Ok(Self {
+            identity,
+            start,
+            position,
+        })
+    }
+}
+
+impl fmt::Display for Lineage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}/{:x}", self.identity, self.position)?;
+        let mut starts = self.starts.iter();
+        starts.try_for_each(|(name, began)| write!(f, " {name:x}/{began:x}"))
+    }
+}
+
+impl FromStr for Lineage {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut words = text.split(' ');
+        let [identity, position] = numbers(words.next().unwrap_or_default())?;
+        let starts = words.take(4 * STARTS_MAX);
+        let starts = starts.map(|word| numbers::<2>(word).map(Into::into));
+        let starts: Vec<(u64, u64)> = starts.collect::<Result<_, _>>()?;
+        if !starts.is_sorted_by_key(|(_, began)| *began) || starts.len() > 2 * STARTS_MAX {
+            return Err("has too many starts, or has them in the wrong order".into());
+        }
+        Ok(Self::new(identity, starts, position))
+    }
+}
+
+/// Marks as they are stored and sent: `RESOURCE=MARK` each.
+pub(crate) fn marks_as_texts(marks: &Marks) -> Vec<String> {
+    let text = |(resource, mark)| format!("{resource}={mark}");
+    marks.iter().map(text).collect()
+}
+
+/// The reverse of [`marks_as_texts`].
+pub(crate) fn marks_of_texts(texts: &[String]) -> Result<Marks, String> {
+    let parse = |text: &String| {
+        let (resource, mark) = text.split_once('=').ok_or("names no resource")?;
+        Ok((resource.to_owned(), mark.parse::<Mark>()?))
+    };
+    texts.iter().map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Lack, Lineage, STARTS_MAX};
+
+    fn of(text: &str) -> Lineage {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn a_copy_is_a_beginning_only_until_the_next_start_of_the_primary() {
+        let primary = of("7/90 a/0 b/50");
+        for (copy, shared, is_beginning) in [
+            ("7/50 a/0", Some(0x50), true),
+            ("7/51 a/0", Some(0x50), false),
+            ("7/60 a/0 b/50", Some(0x60), true),
+            ("7/60 a/0 c/50", Some(0x50), false),
+            ("7/40 a/0 c/50", Some(0x40), true),
+            ("7/60 a/0 0/20", Some(0x20), false),
+            ("7/10 d/0", None, false),
+            ("8/10 a/0", None, false),
+        ] {
+            assert_eq!(of(copy).to_string(), copy);
+            assert_eq!(of(copy).shared_with(&primary), shared, "{copy}");
+            assert_eq!(of(copy).is_beginning_of(&primary), is_beginning, "{copy}");
+        }
+    }
+
+    #[test]
+    fn each_part_of_a_mark_refuses_another_copy() {
+        let mark = of("7/90 a/0 b/50").mark(0x60);
+        for (copy, lack) in [
+            ("7/60 a/0 b/50", None),
+            ("8/60 a/0 b/50", Some(Lack::OtherData)),
+            ("7/99 a/0 c/50", Some(Lack::OtherHistory)),
+            ("7/5f a/0 b/50", Some(Lack::RolledBack)),
+            ("7/99 a/0 b/50 0/55", Some(Lack::RolledBack)),
+        ] {
+            assert_eq!(of(copy).lacks(&mark), lack, "{copy}");
+        }
+    }
+
+    #[test]
+    fn starts_that_fail_again_and_again_do_not_push_out_the_marked_one() {
+        let mut lineage = of("7/60 a/0 b/50");
+        let mark = lineage.mark(0x60);
+        for name in 100..200 {
+            lineage.begin(name, Some(&mark));
+            lineage.position += 1;
+        }
+        assert_eq!(lineage.starts.len(), STARTS_MAX);
+        assert_eq!(lineage.lacks(&mark), None);
+        assert!(!of("7/61 a/0 b/50").is_beginning_of(&lineage));
+        assert!(!of("7/70 a/0 b/50 64/60").is_beginning_of(&lineage));
+    }
+
+    #[test]
+    fn malformed_texts_are_errors() {
+        for text in ["", "7", "7/1/2", "7/1 a", "7/1 a/5 b/4", "x/y"] {
+            assert!(text.parse::<Lineage>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! The start of a resource on the node that has the group: its checks, its entry and its opening.
+
+use super::steward::{Entry, Plan};
+use super::tending::{holds_writes, marks, releases, takes_writes};
+use super::{Action, Data, Duty, Inspection, Lineage, Link, Others, Phase, Role};
+use crate::views::{Assignment, Copies};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A closed primary waits this long for the other current copies to continue.
+const CONTINUE_WITHIN: Duration = Duration::from_secs(5);
+/// A node that is heard says within this time how far its copy has come.
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+
+/// Why a start does not go on.
+enum Halt {
+    Wait,
+    Refuse(String),
+}
+
+fn refuse<T>(why: impl Into<String>) -> Result<T, Halt> {
+    Err(Halt::Refuse(why.into()))
+}
+
+fn plan_of(index: usize, planned: Result<Plan, Halt>) -> Option<Plan> {
+    match planned {
+        Ok(plan) => Some(plan),
+        Err(Halt::Refuse(why)) => Some(Plan::Now(Action::Refuse(index, why))),
+        Err(Halt::Wait) => None,
+    }
+}
+
+/// A resource of the group wants its copy promoted.
+pub(super) fn promotion(duty: &Duty, mine: &Assignment, copies: &[Inspection]) -> Option<Plan> {
+    let index = copies.iter().position(|copy| copy.look.wants_promotion)?;
+    plan_of(index, promote(duty, mine, copies, index))
+}
+
+fn promote(
+    duty: &Duty,
+    mine: &Assignment,
+    copies: &[Inspection],
+    index: usize,
+) -> Result<Plan, Halt> {
+    may_start(duty, mine)?;
+    // The entry speaks for all resources, so each has to be whole and cut off from the old primary.
+    for (index, copy) in copies.iter().enumerate() {
+        match (copy.look.data, &duty.others) {
+            (Data::Whole, _) => {}
+            (Data::Failed, _) if duty.is_forced => {}
+            (Data::Failed, _) => {
+                return refuse("the copy on this node had an I/O error or is outdated");
+            }
+            (Data::Empty | Data::Partial, _) if duty.record.is_some() => {
+                return refuse("the copy on this node is empty or only partly filled");
+            }
+            (_, Others::Unknown) => return Err(Halt::Wait),
+            (_, Others::Empty) => return Ok(Plan::Now(Action::Create(index))),
+            (_, Others::DataOn(node)) => return refuse(format!("its data is on {node}")),
+        }
+    }
+    let follows = |copy: &Inspection| {
+        matches!(copy.look.role, Role::Follows(_)) && connected(duty, copy).is_empty()
+    };
+    if let Some(index) = copies.iter().position(follows) {
+        return Ok(Plan::Now(Action::Part(index)));
+    }
+    let copy = &copies[index];
+    if let Some(record) = &duty.record {
+        let mut stopped = copies.iter().filter(|one| one.look.role != Role::Primary);
+        stopped.try_for_each(|one| has_mark(duty, record, one))?;
+        is_furthest(duty, record, copy)?;
+    }
+    if copy.starts_closed {
+        let others = duty.record.as_ref().map(Entry::of);
+        let others = others.map(|entry| entry.besides(&duty.me));
+        let others = others.unwrap_or_default();
+        return Ok(Plan::Now(Action::Promote(index, others)));
+    }
+    let (entry, others) = entry_of(duty, copies, index, connected(duty, copy));
+    let mut actions = releases(copies, &others);
+    actions.push(Action::Promote(index, others));
+    Ok(Plan::Start(index, entry, actions))
+}
+
+/// A primary runs, and is closed. `recorded` is the copy whose start the last entry has recorded.
+pub(super) fn opening(
+    duty: &Duty,
+    mine: &Assignment,
+    copies: &[Inspection],
+    recorded: Option<usize>,
+) -> Option<Plan> {
+    let is_closed = |index: &usize| copies[*index].phase == Phase::Closed;
+    let index = recorded.into_iter().chain(0..copies.len());
+    let index = index
+        .filter(|index| *index < copies.len())
+        .find(is_closed)?;
+    let planned = open(duty, mine, copies, index, recorded == Some(index));
+    plan_of(index, planned)
+}
+
+fn open(
+    duty: &Duty,
+    mine: &Assignment,
+    copies: &[Inspection],
+    index: usize,
+    is_recorded: bool,
+) -> Result<Plan, Halt> {
+    may_start(duty, mine)?;
+    let copy = &copies[index];
+    let mut named = BTreeSet::new();
+    if let Some(record) = &duty.record {
+        named = Entry::of(record).besides(&duty.me);
+        if is_recorded {
+            let is_awaited = |node: &String| copy.link(node) >= Link::Awaited;
+            if named.iter().all(is_awaited) && !holds_writes(duty, copy) {
+                return Ok(Plan::Now(Action::Open(index)));
+            }
+        } else {
+            is_furthest(duty, record, copy)?;
+        }
+    }
+    named.retain(|node| duty.present.contains(node));
+    let has_continued = |node: &String| copy.link(node) == Link::Current;
+    let may_continue = |node: &String| {
+        let is_beginning = |theirs: &Option<Lineage>| {
+            let both = theirs.as_ref().zip(copy.lineage.as_ref());
+            both.is_some_and(|(theirs, own)| theirs.is_beginning_of(own))
+        };
+        duty.answering.contains(node) && copy.answers.get(node).is_none_or(is_beginning)
+    };
+    let is_expected = |node: &String| !has_continued(node) && may_continue(node);
+    if copy.waited < CONTINUE_WITHIN && !is_recorded && named.iter().any(is_expected) {
+        return Err(Halt::Wait);
+    }
+    named.retain(has_continued);
+    let (entry, others) = entry_of(duty, copies, index, named);
+    Ok(Plan::Start(index, entry, releases(copies, &others)))
+}
+
+fn may_start(duty: &Duty, mine: &Assignment) -> Result<(), Halt> {
+    if !duty.is_fresh {
+        return Err(Halt::Wait);
+    }
+    if mine.released {
+        return refuse("the group is stopping");
+    }
+    if duty.is_doubted {
+        return refuse("the cluster's log was recovered, so nobody knows which copy is current");
+    }
+    if duty.record.as_ref().is_some_and(|one| !one.names(&duty.me)) {
+        return refuse("the copy on this node is stale");
+    }
+    Ok(())
+}
+
+/// The current copies that a copy which is no primary yet is still connected to, with equal data.
+/// Empty if it has any other connection.
+fn connected(duty: &Duty, copy: &Inspection) -> BTreeSet<String> {
+    let is_kept = |(node, link): (&String, &Link)| {
+        let is_named = duty.record.as_ref().is_some_and(|one| one.names(node));
+        *link == Link::Current && is_named && duty.present.contains(node)
+    };
+    let links = &copy.look.links;
+    match copy.look.role != Role::Primary && links.iter().all(is_kept) {
+        true => links.keys().cloned().collect(),
+        false => BTreeSet::new(),
+    }
+}
+
+/// The entry for a start that these copies have continued with, and its copies on other nodes.
+fn entry_of(
+    duty: &Duty,
+    copies: &[Inspection],
+    index: usize,
+    mut others: BTreeSet<String>,
+) -> (Entry, BTreeSet<String>) {
+    others.retain(|node| takes_writes(duty, copies, node));
+    let mut current = others.clone();
+    current.insert(duty.me.clone());
+    let entry = Entry {
+        marks: marks(duty, copies, &current, Some(index)),
+        current,
+        quorum: None,
+    };
+    (entry, others)
+}
+
+/// The copy is the data that the record speaks of.
+fn has_mark(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
+    let Some(mark) = record.marks.get(&copy.resource) else {
+        return Ok(());
+    };
+    let Some(lineage) = &copy.lineage else {
+        return refuse("the history of the copy on this node cannot be read");
+    };
+    lineage.lacks(mark).map_or(Ok(()), |lack| {
+        refuse(format!(
+            "the copy on this node {lack} (if that was a restore: qctl group restore {} --on {})",
+            duty.group, duty.me
+        ))
+    })
+}
+
+/// No other current copy that can be asked may have an acknowledged write that this one lacks.
+fn is_furthest(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
+    let mark = record.marks.get(&copy.resource);
+    let Some((mark, own)) = mark.zip(copy.lineage.as_ref()) else {
+        return Ok(());
+    };
+    // Under a quorum only the old primary is known to have every write.
+    let quorum = record.quorum.as_ref().filter(|one| one.primary != duty.me);
+    if !copy.starts_closed || copy.is_vouched && quorum.is_none() {
+        return Ok(());
+    }
+    let others = Entry::of(record).besides(&duty.me);
+    let reach = |node: &String| {
+        let theirs = copy.answers.get(node)?.as_ref()?;
+        let reach = theirs.reach(mark.start);
+        reach.filter(|_| theirs.lacks(mark).is_none())
+    };
+    let is_old_primary = |node: &String| quorum.is_some_and(|one| one.primary == *node);
+    let heard = || others.iter().filter(|node| reach(node).is_some());
+    let standbys = 1 + heard().filter(|node| !is_old_primary(node)).count();
+    let are_enough = quorum.is_none_or(|quorum| standbys > usize::from(quorum.misses));
+    // A crashed primary has stored writes that it never acknowledged.
+    let is_spared = |node: &String| is_old_primary(node) && are_enough && copy.is_vouched;
+    let is_further = |node: &&String| !is_spared(node) && reach(node) > own.reach(mark.start);
+    if let Some(node) = heard().find(is_further) {
+        return refuse(format!(
+            "the copy on {node} has more than the one on this node"
+        ));
+    }
+    let is_silent = |node: &String| {
+        let is_asked = duty.present.contains(node) && duty.answering.contains(node);
+        is_asked && !copy.answers.contains_key(node) && !is_spared(node)
+    };
+    if copy.waited < ANSWER_WITHIN && others.iter().any(is_silent) {
+        return Err(Halt::Wait);
+    }
+    if !are_enough && !heard().any(is_old_primary) {
+        return refuse(
+            "writes were acknowledged by only some standbys, and too few of them are online to \
+             know which one has all",
+        );
+    }
+    Ok(())
+}

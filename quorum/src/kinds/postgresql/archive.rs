@@ -1,0 +1,157 @@
+//! Log that a primary had not archived when the group left it.
+//!
+//! A standby would delete such files, and the new primary takes its own copies of them for
+//! archived. So the old primary's node lists them, and the new primary queues those that it still
+//! has. Until then the old node keeps them in a folder beside the data directory.
+
+use super::copy::DatabaseCopy;
+use super::history::Control;
+use crate::kinds::Outcome;
+use crate::kinds::standby::{Sight, Site, Stand, files};
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+
+/// The durable note, and the fact, with the files that this node has not archived.
+const UNARCHIVED: &str = "unarchived";
+/// The same for the files that a primary has queued for other nodes, and for those that it lacks.
+const QUEUED: &str = "queued";
+const LACKING: &str = "lacking";
+/// A node lists at most this many files at a time.
+const LISTED_MAX: usize = 256;
+
+fn names(text: &str) -> BTreeSet<String> {
+    let is_name = |name: &&str| {
+        let number = name.strip_suffix(".history").unwrap_or(name);
+        [8, 24].contains(&number.len()) && number.bytes().all(|c| c.is_ascii_hexdigit())
+    };
+    text.split(' ').filter(is_name).map(str::to_owned).collect()
+}
+
+fn text<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    Vec::from_iter(names.into_iter().map(String::as_str)).join(" ")
+}
+
+impl DatabaseCopy {
+    fn kept_log(&self) -> PathBuf {
+        let mut folder = self.server.settings.data.clone().into_os_string();
+        folder.push(".unarchived");
+        folder.into()
+    }
+
+    fn listed(&self, note: &str) -> BTreeSet<String> {
+        names(&files::read(&self.notes.join(note)).unwrap_or_default())
+    }
+
+    fn list(&self, note: &str, all: &BTreeSet<String>) -> Outcome {
+        match all.is_empty() {
+            _ if self.listed(note) == *all => Ok(()),
+            true => files::forget(&self.notes.join(note)),
+            false => files::keep(&self.notes.join(note), &text(all)),
+        }
+    }
+
+    fn status_file(&self, name: &str, state: &str) -> PathBuf {
+        self.server
+            .file(&format!("pg_wal/archive_status/{name}.{state}"))
+    }
+
+    /// Lists what waits for the archiver and ends before `shared`, where the histories part.
+    pub(super) fn keep_unarchived(&self, control: &Control, shared: u64) -> Outcome {
+        let (sizes, redo) = (control.sizes, control.redo);
+        let entries = fs::read_dir(self.server.file("pg_wal/archive_status"));
+        let entries = entries.into_iter().flatten().flatten();
+        let entries = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let mut waiting: BTreeSet<String> = entries
+            .flat_map(|name| names(name.strip_suffix(".ready").unwrap_or_default()))
+            .collect();
+        waiting.retain(|name| match sizes.segment_named(name) {
+            Some((_, first)) => first.saturating_add(sizes.segment) <= shared,
+            None => shared > 0,
+        });
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        let folder = self.kept_log();
+        let _may_exist = fs::DirBuilder::new().mode(0o700).create(&folder);
+        for name in waiting.iter().filter(|_| !folder.is_symlink()) {
+            let file = self.server.file(&format!("pg_wal/{name}"));
+            // What its recovery still reads is copied. A link would change when the file is
+            // recycled.
+            let is_needed = sizes
+                .segment_named(name)
+                .is_none_or(|(_, first)| first + sizes.segment > redo);
+            let _on_another_disk = match is_needed {
+                true => self
+                    .server
+                    .as_user(|| fs::File::open(&file))
+                    .and_then(|mut from| {
+                        let mut to = fs::File::create_new(folder.join(name))?;
+                        std::io::copy(&mut from, &mut to).and_then(|_| to.sync_all())
+                    }),
+                false => fs::rename(&file, folder.join(name)),
+            };
+        }
+        self.list(UNARCHIVED, &(&self.listed(UNARCHIVED) | &waiting))?;
+        for name in &waiting {
+            let (ready, done) = (
+                self.status_file(name, "ready"),
+                self.status_file(name, "done"),
+            );
+            let renamed = self.server.as_user(|| fs::rename(&ready, done));
+            renamed.map_err(files::at(&ready))?;
+        }
+        Ok(())
+    }
+
+    /// The primary queues what other nodes have listed, and they forget what it has queued.
+    pub(super) fn hand_over_log(&self, site: &Site, sight: &mut Sight) {
+        let of_peers = |fact: &str| -> BTreeSet<String> {
+            let facts = site
+                .peers
+                .iter()
+                .filter_map(|peer| peer.fact(&self.resource, fact));
+            facts.flat_map(names).collect()
+        };
+        let mut own = self.listed(UNARCHIVED);
+        let (mut queued, mut lacking) = (of_peers(QUEUED), of_peers(LACKING));
+        if sight.stand == Stand::Primary {
+            let wanted = &own | &of_peers(UNARCHIVED);
+            let before = self.listed(QUEUED);
+            let is_queued = |name: &String| before.contains(name) || self.queue(name);
+            (queued, lacking) = wanted.into_iter().partition(is_queued);
+            // A node that is offline may still list a file, which must not be archived twice.
+            let is_kept = |name: &&String| self.server.file(&format!("pg_wal/{name}")).exists();
+            let remembered = before.iter().filter(is_kept).chain(&queued).cloned();
+            let _is_tried_again = self.list(QUEUED, &remembered.collect());
+            sight.facts.set(QUEUED, text(&queued));
+            sight.facts.set(LACKING, text(&lacking));
+        }
+        let folder = self.kept_log();
+        for name in own.intersection(&queued).filter(|_| !folder.is_symlink()) {
+            let _was_not_kept = fs::remove_file(folder.join(name));
+        }
+        own.retain(|name| !queued.contains(name) && !lacking.contains(name));
+        let _is_tried_again = self.list(UNARCHIVED, &own);
+        sight
+            .facts
+            .set(UNARCHIVED, text(own.iter().take(LISTED_MAX)));
+        if own.is_empty() && folder.exists() && fs::remove_dir(&folder).is_err() {
+            let folder = folder.display();
+            sight.warnings.push(format!(
+                "{folder} has log that was never archived: archive those files, and delete them"
+            ));
+        }
+    }
+
+    /// Has the archiver take this file, if the primary has it.
+    fn queue(&self, name: &str) -> bool {
+        let ready = self.status_file(name, "ready");
+        self.server.file(&format!("pg_wal/{name}")).exists()
+            && self.server.as_user(|| {
+                let renamed = fs::rename(self.status_file(name, "done"), &ready);
+                renamed.or_else(|_| fs::write(&ready, "")).is_ok()
+            })
+    }
+}

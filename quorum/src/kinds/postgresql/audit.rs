@@ -1,0 +1,300 @@
+//! Keeps the cluster's settings in force whatever the administrator's files contain, and reports
+//! what is wrong with those.
+
+use super::config::Config;
+use super::copy::DatabaseCopy;
+use super::links::QUERY_MAX;
+use super::server::{AUTO, Running};
+use crate::kinds::standby::{Facts, Sight, Site, Stand, files};
+use crate::kinds::{Outcome, Trouble};
+use nix::sys::signal::{Signal, kill};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+const AUDIT_EVERY: Duration = Duration::from_secs(1);
+/// A reload that has had no effect for this long may have been rejected.
+const RELOADED_WITHIN: Duration = Duration::from_millis(100);
+/// More than this of `ALTER SYSTEM` is not passed on to the standbys.
+const ALTERED_MAX: usize = 16 << 10;
+/// The lines because of which the server would reject its whole configuration.
+const REJECTED: &str = "WITH lines AS (SELECT * FROM pg_file_settings) \
+    SELECT sourceline, sourcefile FROM lines \
+    WHERE error IS NOT NULL AND NOT EXISTS (SELECT FROM lines WHERE applied) LIMIT 20;";
+const WRONG_RULES: &str = "SELECT error FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1;";
+const PENDING: &str = "SELECT name FROM pg_settings WHERE pending_restart \
+    AND name NOT LIKE 'recovery_target%' ORDER BY 1;";
+const UNSAFE_ROLES: &str = "SELECT DISTINCT setting \
+    FROM pg_db_role_setting, unnest(setconfig) AS setting \
+    WHERE setting ~* '^synchronous_commit=(off|local|false|no|0)$';";
+/// Settings that differ between nodes for good reasons.
+const OF_ONE_NODE: [&str; 6] = [
+    "data_directory",
+    "hba_file",
+    "ident_file",
+    "external_pid_file",
+    "cluster_name",
+    "listen_addresses",
+];
+
+/// What the last audit has found.
+#[derive(Default)]
+pub(super) struct Audit {
+    at: Option<(Instant, Stand)>,
+    faults: Vec<String>,
+    warnings: Vec<String>,
+    facts: Facts,
+}
+
+impl DatabaseCopy {
+    /// Reloads the configuration, and waits until this condition is true.
+    pub(super) fn reload(&mut self, site: &Site, running: &Running, condition: &str) -> Outcome {
+        let _has_ended = kill(running.pid, Signal::SIGHUP);
+        let (sql, mut began, mut is_mended) =
+            (format!("SELECT {condition};"), Instant::now(), false);
+        while self.ask(running, &sql)? != ["t"] {
+            if began.elapsed() > RELOADED_WITHIN && !std::mem::replace(&mut is_mended, true) {
+                self.replace_broken_files(site, running)?;
+                let _has_ended = kill(running.pid, Signal::SIGHUP);
+                began = Instant::now();
+            }
+            if began.elapsed() > QUERY_MAX {
+                let why = "PostgreSQL does not take the cluster's settings; its log has the reason";
+                return Err(Trouble(why.into()));
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
+    }
+
+    /// One error makes the server ignore all its files, so the last good ones stand in.
+    fn replace_broken_files(&mut self, site: &Site, running: &Running) -> Outcome {
+        let rows = self.ask(running, REJECTED)?;
+        let places = rows.iter().filter_map(|row| row.split_once('|'));
+        let (altered, others): (Vec<_>, Vec<_>) =
+            places.partition(|(_, file)| file.ends_with(AUTO));
+        let altered: Vec<usize> = altered
+            .iter()
+            .filter_map(|(line, _)| line.parse().ok())
+            .collect();
+        let setup = self.setup(site);
+        setup.disable_altered(&altered)?;
+        if let Some((line, file)) = others.first() {
+            if !self.server.folder.join("good.conf").exists() {
+                let readable = self.server.config_in(&self.server.settings.config());
+                setup.set("good.conf", Some(&readable.text()))?;
+            }
+            setup.set("broken", Some(&format!("line {line} of {file}")))?;
+            setup.write(&setup.waiting())?;
+        }
+        Ok(())
+    }
+
+    /// Writes the administrator's rules of access, or the last good ones if the server would reject
+    /// them. Returns whether the file has changed, and what is wrong with the rules.
+    pub(super) fn admit_clients(
+        &mut self,
+        site: &Site,
+        running: &Running,
+    ) -> Result<(bool, Option<String>), Trouble> {
+        let (folder, config) = (self.server.folder.clone(), self.server.config());
+        let before = files::read(&folder.join("pg_hba.conf"));
+        let mut wrong = self.setup(site).their_rules(&config);
+        if let Ok(rules) = wrong.clone() {
+            self.setup(site).admit(&rules)?;
+            match self.ask(running, WRONG_RULES)?.pop() {
+                Some(why) => {
+                    let file = self.setup(site).hba(&config);
+                    wrong = Err(Trouble(format!("{} has an error: {why}", file.display())));
+                }
+                None => self.setup(site).set("good.hba", Some(&rules)).map(drop)?,
+            }
+        }
+        if let Err(why) = &wrong {
+            let good = files::read(&folder.join("good.hba"));
+            self.setup(site).admit(&good.ok_or_else(|| why.clone())?)?;
+        }
+        let has_changed = before != files::read(&folder.join("pg_hba.conf"));
+        Ok((has_changed, wrong.err().map(|Trouble(why)| why)))
+    }
+
+    /// Adds the findings of the last audit to a look, and audits again when that is due.
+    pub(super) fn audit(&mut self, site: &Site, running: &Running, sight: &mut Sight) {
+        let is_recent =
+            |(at, stand): (Instant, Stand)| at.elapsed() < AUDIT_EVERY && stand == sight.stand;
+        if !self.audit.at.is_some_and(is_recent) {
+            let mut audit = Audit::default();
+            // A file that is being edited must not keep the cluster from noticing a lost standby.
+            if let Err(Trouble(why)) = self.examine(site, running, sight.stand, &mut audit) {
+                audit.warnings.push(why);
+            }
+            audit.at = Some((Instant::now(), sight.stand));
+            self.audit = audit;
+        }
+        sight.faults.extend(self.audit.faults.iter().cloned());
+        sight.warnings.extend(self.audit.warnings.iter().cloned());
+        sight.facts.extend(&self.audit.facts);
+    }
+
+    fn examine(
+        &mut self,
+        site: &Site,
+        running: &Running,
+        stand: Stand,
+        audit: &mut Audit,
+    ) -> Outcome {
+        files::remove(&self.server.file("backup_label.old"))?;
+        let theirs = self.server.config_in(&self.server.settings.config());
+        let mut has_changed = self.examine_files(site, running, &theirs, audit)?;
+        let (has_new_rules, wrong) = self.admit_clients(site, running)?;
+        audit
+            .faults
+            .extend(wrong.map(|why| format!("{why}. The last good rules stay in force")));
+        let config = self.server.config();
+        let setup = self.setup(site);
+        let own = digests(&theirs, &setup.their_rules(&config).unwrap_or_default());
+        if stand == Stand::Primary {
+            let altered = Some(setup.altered()).filter(|text| text.len() <= ALTERED_MAX);
+            if let Some(altered) = altered {
+                audit.facts.set("altered", altered);
+            }
+            audit.facts.set("settings", own);
+            has_changed |= self.keep_slots(site, running)?;
+            self.examine_promise(running, &config, audit)?;
+        } else if let Some(primary) = site.primary() {
+            let altered = primary.fact(&self.resource, "altered");
+            if let Some(altered) = altered.filter(|altered| *altered != setup.altered()) {
+                has_changed |= setup.write_altered(Some(altered), Some(&setup.waiting()))?;
+            }
+            has_changed |= self.use_slot(site)?;
+            let names = primary.fact(&self.resource, "settings");
+            let names = names.map(|theirs| differences(&own, theirs));
+            let names = names.filter(|names| !names.is_empty());
+            audit
+                .warnings
+                .extend(names.map(|names| format!("differs from {} in: {names}", primary.name)));
+        }
+        let setup = self.setup(site);
+        // This also takes back an `ALTER SYSTEM` of a setting that the cluster owns.
+        if setup.write(&setup.waiting())? || has_changed || has_new_rules {
+            let _has_ended = kill(running.pid, Signal::SIGHUP);
+        }
+        self.examine_ignored(site, &config, audit);
+        let pending = self.ask(running, PENDING)?.join(", ");
+        if !pending.is_empty() {
+            let group = &site.group;
+            audit.warnings.push(format!(
+                "needs a restart for {pending}: qctl group restart {group}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Remembers a good configuration, and returns to a mended one. Has that changed anything?
+    fn examine_files(
+        &mut self,
+        site: &Site,
+        running: &Running,
+        theirs: &Config,
+        audit: &mut Audit,
+    ) -> Result<bool, Trouble> {
+        let mut place = files::read(&self.server.folder.join("broken"));
+        if place.is_some() && theirs.is_sound && self.server.check_config().is_ok() {
+            return self.setup(site).set("broken", None);
+        }
+        if place.is_none() {
+            let rows = self.ask(running, REJECTED)?;
+            let first = rows.first().and_then(|row| row.split_once('|'));
+            place = first.map(|(line, file)| format!("line {line} of {file}"));
+        }
+        match place {
+            Some(place) => audit.faults.push(format!(
+                "{place} has an error, so PostgreSQL could not start there"
+            )),
+            None if theirs.is_sound => self
+                .setup(site)
+                .set("good.conf", Some(&theirs.text()))
+                .map(drop)?,
+            None => {}
+        }
+        Ok(false)
+    }
+
+    /// Settings with which an acknowledged commit can be lost.
+    fn examine_promise(
+        &mut self,
+        running: &Running,
+        config: &Config,
+        audit: &mut Audit,
+    ) -> Outcome {
+        let is_one_of = |name: &str, values: &[&str]| {
+            let value = config.get(name).map(|value| value.to_lowercase());
+            let value = value.filter(|value| values.contains(&value.as_str()));
+            value.map(|value| format!("{name} = {value}"))
+        };
+        let off = ["off", "false", "no", "0", "local"];
+        let unawaited = is_one_of("synchronous_commit", &off);
+        audit
+            .faults
+            .extend(unawaited.map(|line| format!("with {line}, a failover loses commits")));
+        let unflushed = [
+            is_one_of("fsync", &off),
+            is_one_of("synchronous_commit", &["remote_write"]),
+        ];
+        for line in unflushed.into_iter().flatten() {
+            audit
+                .warnings
+                .push(format!("with {line}, a loss of power can lose commits"));
+        }
+        if let Some(line) = self.ask(running, UNSAFE_ROLES)?.pop() {
+            audit.warnings.push(format!(
+                "a role or a database has {line}, so a failover can lose its commits"
+            ));
+        }
+        Ok(())
+    }
+
+    /// What a group from before protocol level 3 does not take from the configuration.
+    fn examine_ignored(&self, site: &Site, config: &Config, audit: &mut Audit) {
+        let (setup, settings) = (self.setup(site), &self.server.settings);
+        let command = format!("qctl resource set {}.{}", site.group, self.resource);
+        let port = config.get("port").filter(|_| settings.port.is_none());
+        if let Some((port, fixed)) = port.zip(setup.fixed_port())
+            && port != fixed.to_string()
+        {
+            audit.warnings.push(format!(
+                "uses port {fixed}, and not the configured {port}: {command} port={port}"
+            ));
+        }
+        let (used, named) = (setup.hba(config), setup.configured_hba(config));
+        if used != named && settings.hba.is_none() {
+            let (used, named) = (used.display(), named.display());
+            audit.warnings.push(format!(
+                "uses {used}, and not the configured hba_file: {command} hba={named}"
+            ));
+        }
+    }
+}
+
+/// A checksum of each setting and of the rules of access, as `NAME=SUM` with spaces between them.
+fn digests(config: &Config, rules: &str) -> String {
+    let lines = config
+        .lines
+        .iter()
+        .filter(|line| !OF_ONE_NODE.contains(&&*line.name));
+    let mut values: BTreeMap<&str, String> =
+        lines.map(|line| (&*line.name, line.value())).collect();
+    let rules = rules.lines().filter_map(|line| line.split('#').next());
+    let words: Vec<&str> = rules.flat_map(str::split_whitespace).collect();
+    values.insert("pg_hba.conf", words.join(" "));
+    let digest =
+        |(name, value): (&str, String)| format!("{name}={:x}", crc32fast::hash(value.as_bytes()));
+    Vec::from_iter(values.into_iter().map(digest)).join(" ")
+}
+
+/// The names whose checksums differ.
+fn differences(one: &str, other: &str) -> String {
+    let [one, other] = [one, other].map(|text| BTreeSet::from_iter(text.split(' ')));
+    let names = one.symmetric_difference(&other);
+    let names = BTreeSet::from_iter(names.filter_map(|digest| digest.split('=').next()));
+    Vec::from_iter(names).join(", ")
+}

@@ -1,0 +1,447 @@
+//! A standby: how it is made fit for a primary, attached to it, watched, and detached again.
+//!
+//! | note, until the next boot | meaning |
+//! |---|---|
+//! | `detachable` | this process takes its primary from the configuration, and had these settings |
+//! | `vouched` | this process has followed an open primary as a current copy |
+
+use super::config::quoted;
+use super::copy::DatabaseCopy;
+use super::history::{self, Control};
+use super::leading::UNOPENED;
+use super::links::{self, Waiting};
+use super::refill::{COPIED, PROGRESS_WITHIN};
+use super::server::{Process, Purpose, ROLE, Running};
+use crate::kinds::standby::{Progress, Sight, Site, Source, Stand, files, tool};
+use crate::kinds::{Outcome, Trouble};
+use quorum_core::copies::{Data, Lineage};
+use std::time::{Duration, Instant};
+
+pub(super) const VOUCHED: &str = "vouched";
+const DETACHABLE: &str = "detachable";
+/// A standby that has received nothing for this long is set up anew.
+const STREAMS_WITHIN: Duration = Duration::from_secs(15);
+/// The pause after a failed copy doubles from the first to the second, because each try costs the
+/// primary a checkpoint.
+const COPY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_mins(10)];
+/// A standby needs room for two segments of its log.
+const ROOM_MIN: u64 = 32 << 20;
+const STATE: &str = "SELECT pg_last_wal_replay_lsn() - '0/0', \
+    CASE WHEN pg_is_in_recovery() THEN pg_get_wal_replay_pause_state() ELSE 'promoted' END, \
+    current_setting('primary_conninfo') <> '' OR EXISTS (SELECT FROM pg_stat_wal_receiver), \
+    (SELECT pid FROM pg_stat_wal_receiver \
+    WHERE status = 'streaming' AND latest_end_lsn IS NOT NULL);";
+const DETACHED: &str =
+    "current_setting('primary_conninfo') = '' AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)";
+
+/// What is known of the present standby.
+#[derive(Default)]
+pub(super) struct Following {
+    /// The server that was started last, until it has streamed.
+    pub(super) process: Option<Process>,
+    /// Why that server has ended by itself.
+    pub(super) ended: Option<String>,
+    /// How often it was attached without receiving anything, though its settings were accepted.
+    pub(super) tries_in_vain: u32,
+    /// The receiving process at the last look.
+    receiver: Option<String>,
+    streamed_at: Option<Instant>,
+    /// The signs of its replay's progress, and when they last changed.
+    moved: Option<(String, Instant)>,
+    /// After a failed copy: the password of that primary, the pause, its end, and the reason.
+    rest: Option<(String, Duration, Instant, String)>,
+}
+
+impl Following {
+    /// How long these signs have been the same.
+    fn stands_for(&mut self, signs: String) -> Duration {
+        let same = self.moved.take().filter(|(before, _)| *before == signs);
+        let (_, since) = self.moved.insert(same.unwrap_or((signs, Instant::now())));
+        since.elapsed()
+    }
+}
+
+impl DatabaseCopy {
+    pub(super) fn look_at_standby(
+        &mut self,
+        site: &Site,
+        running: &Running,
+    ) -> Result<Sight, Trouble> {
+        if !running.is_ready {
+            return self.look_at_recovery(running);
+        }
+        files::forget(&self.partial)?;
+        let row = self.ask(running, STATE)?.concat();
+        let [replayed, state, is_attached, receiver] = row.split('|').collect::<Vec<_>>()[..]
+        else {
+            return Err(Trouble("PostgreSQL's answer is malformed".into()));
+        };
+        let is_paused = state != "not paused";
+        let is_limited = || {
+            let control = Control::read(&self.server);
+            control.is_ok_and(|control| self.has_outgrown(running, &control))
+        };
+        if state == "promoted" || is_paused && is_limited() {
+            self.stop_standby()?;
+            return Err(Trouble(format!(
+                "the standby was {state}, and starts again"
+            )));
+        }
+        let (control, end) = self.extent(Some(running), replayed.parse().ok())?;
+        let following = &mut self.following;
+        // A receiver whose log is gone from the primary ends at once, again and again.
+        let before = following.receiver.replace(receiver.to_owned());
+        if !receiver.is_empty() && before.as_deref() == Some(receiver) {
+            following.streamed_at = Some(Instant::now());
+            (following.tries_in_vain, following.process) = (0, None);
+        }
+        let is_behind = replayed.parse().is_ok_and(|at: u64| at < end.position);
+        let stands_for = following.stands_for(format!("{replayed} {is_behind}"));
+        let silent_for = following
+            .streamed_at
+            .get_or_insert_with(Instant::now)
+            .elapsed();
+        let mut is_attached = is_attached == "t";
+        if is_attached && stands_for.min(silent_for) > STREAMS_WITHIN {
+            following.tries_in_vain += 1;
+            self.detach(site)?;
+            is_attached = false;
+        }
+        let stand = if is_attached {
+            Stand::Standby
+        } else {
+            Stand::Apart
+        };
+        let mut sight = Sight::new(self.data(), stand);
+        if site.is_confirmed && !receiver.is_empty() {
+            self.setup(site)
+                .set(VOUCHED, Some(&running.pid.to_string()))?;
+        }
+        if !receiver.is_empty() && self.birth(running).is_none() {
+            self.take_history(site)?;
+        }
+        sight.is_vouched = self.is_vouched(running);
+        sight.lineage = Some(control.lineage(&self.server, end));
+        sight.timeline = Some(end.timeline);
+        if is_paused {
+            sight.flaw = Some("its replay is paused: SELECT pg_wal_replay_resume()".into());
+        } else if is_behind && stands_for > PROGRESS_WITHIN {
+            sight.flaw = Some("its replay stands still, perhaps because of a long query".into());
+        }
+        if is_attached {
+            self.audit(site, running, &mut sight);
+        }
+        Ok(sight)
+    }
+
+    /// A standby that an older program has started has not been given its primary's history.
+    fn take_history(&self, site: &Site) -> Outcome {
+        let fact = |name| site.primary()?.fact(&self.resource, name);
+        let starts = fact("starts").and_then(|text| text.parse().ok());
+        match fact("timeline")
+            .and_then(|text| text.parse().ok())
+            .zip(starts)
+        {
+            theirs if theirs == history::read(&self.server) => Ok(()),
+            Some((timeline, lineage)) => history::write(&self.server, timeline, &lineage),
+            None if site.is_confirmed => history::forget(&self.server),
+            None => Ok(()),
+        }
+    }
+
+    /// A standby that does not answer queries yet.
+    fn look_at_recovery(&mut self, running: &Running) -> Result<Sight, Trouble> {
+        if self.following.stands_for(running.progress()) > PROGRESS_WITHIN {
+            self.following.tries_in_vain += 1;
+            self.stop_standby()?;
+            return Err(Trouble("PostgreSQL does not finish its recovery".into()));
+        }
+        Ok(Sight::new(self.data(), Stand::Standby))
+    }
+
+    /// Notes a server that has ended before it streamed.
+    pub(super) fn notice_end(&mut self) {
+        let ended = self.following.process.as_ref().map(Process::lives);
+        let Some(Err(Trouble(why))) = ended else {
+            return;
+        };
+        // Neither refused settings nor the failure of a new copy are cured by another copy.
+        let has_read_data = self.server.file("postmaster.opts").exists();
+        self.following.tries_in_vain += u32::from(has_read_data && !self.is_new_copy());
+        (self.following.process, self.following.ended) = (None, Some(why));
+    }
+
+    fn is_new_copy(&self) -> bool {
+        files::read(&self.partial).is_some_and(|note| note == COPIED)
+    }
+
+    pub(super) fn is_vouched(&self, running: &Running) -> bool {
+        self.server.is_noted(running, VOUCHED)
+    }
+
+    /// What a standby was started with: its process, its configuration, and the limits that it got.
+    fn birth(&self, running: &Running) -> Option<(String, String)> {
+        let note = files::read(&self.server.folder.join(DETACHABLE))?;
+        let [pid, settings, limits] = note.split('|').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        (pid == running.pid.to_string()).then(|| (settings.to_owned(), limits.to_owned()))
+    }
+
+    /// Whether the primary's limits have changed since the standby started.
+    fn has_outgrown(&self, running: &Running, control: &Control) -> bool {
+        let limits = format!("{:?}", control.limits);
+        self.birth(running).is_none_or(|(_, then)| then != limits)
+    }
+
+    fn digest(&self, site: &Site) -> String {
+        let theirs = self.server.config_in(&self.server.settings.config());
+        let setup = self.setup(site);
+        let text = format!(
+            "{}{}{:?}",
+            theirs.text(),
+            setup.altered(),
+            setup.fixed_port()
+        );
+        crc32fast::hash(text.as_bytes()).to_string()
+    }
+
+    /// Whether this standby can change its primary, or be promoted, without a restart.
+    pub(super) fn can_stay(&self, running: &Running) -> bool {
+        running.is_ready && self.birth(running).is_some() && !running.is_outdated()
+    }
+
+    /// Ends the standby's connection. It keeps running if it can.
+    pub(super) fn detach(&mut self, site: &Site) -> Outcome {
+        let Some(running) = self.standby() else {
+            return Ok(());
+        };
+        if running.is_ready && self.birth(&running).is_some() {
+            let setup = self.setup(site);
+            let written = (setup.set("source", None)).and_then(|_| setup.write(&setup.waiting()));
+            if written
+                .and_then(|_| self.reload(site, &running, DETACHED))
+                .is_ok()
+            {
+                return Ok(());
+            }
+        }
+        self.stop_standby()
+    }
+
+    pub(super) fn has_room(&self) -> Outcome {
+        let data = &self.server.settings.data;
+        let disk = nix::sys::statvfs::statvfs(data).ok();
+        let free = disk.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
+        match free.is_some_and(|free| free < ROOM_MIN) {
+            true => Err(Trouble(format!("the disk of {} is full", data.display()))),
+            false => Ok(()),
+        }
+    }
+
+    /// The connection string for the primary. The password is in a file.
+    fn connection(&self, site: &Site, source: &Source<'_>) -> Result<String, Trouble> {
+        let passwords = self.server.folder.join("pgpass");
+        let line = format!("*:*:*:{ROLE}:{}\n", source.key);
+        files::put_for(&passwords, &line, self.server.uid())?;
+        let port = source.peer.fact(&self.resource, "port");
+        let port = port.and_then(|port| port.parse().ok());
+        Ok(format!(
+            "host={} port={} user={ROLE} dbname=postgres passfile={} connect_timeout=3 \
+             keepalives_idle=3 keepalives_interval=1 tcp_user_timeout=10000",
+            source.peer.address(self.server.settings.network)?,
+            port.or(self.setup(site).fixed_port()).unwrap_or(5432),
+            quoted(&passwords.to_string_lossy())
+        ))
+    }
+
+    fn ask_primary(
+        &self,
+        to: &str,
+        sql: &str,
+        progress: &mut Progress<'_>,
+    ) -> Result<String, Trouble> {
+        let mut command = self.server.command("psql")?;
+        command.args(["-XAtqw", "-d", to, "-c", sql]);
+        let answer = tool::run(&mut command, &mut |_| progress("asks the primary", None))?;
+        Ok(answer.trim().to_owned())
+    }
+
+    /// The history of the data as it is now.
+    fn lineage(&mut self) -> Result<Lineage, Trouble> {
+        let (control, end) = self.extent(self.standby().as_ref(), None)?;
+        Ok(control.lineage(&self.server, end))
+    }
+
+    /// Data that last ran as a primary gives up its slots, and hands over its unarchived log.
+    pub(super) fn retire_as_primary(&mut self, source: &Source<'_>) -> Outcome {
+        if self.standby().is_some() {
+            return Ok(());
+        }
+        let (control, end) = self.extent(None, None)?;
+        if control.is_of_primary(&self.server) {
+            let own = control.lineage(&self.server, end);
+            let shared = source.lineage.and_then(|theirs| own.shared_with(theirs));
+            self.keep_unarchived(&control, shared.unwrap_or(0))?;
+            self.drop_slots()?;
+        }
+        self.server.stand_by()
+    }
+
+    /// Makes the data a beginning of the primary's: as it is, by a rewind, or by a new copy.
+    pub(super) fn make_fit(
+        &mut self,
+        site: &Site,
+        source: &Source<'_>,
+        progress: &mut Progress<'_>,
+    ) -> Outcome {
+        self.refill().tidy()?;
+        self.has_room()?;
+        let to = self.connection(site, source)?;
+        // A sender answers even when all other connections are taken.
+        let theirs = self.ask_primary(
+            &format!("{to} replication=true"),
+            "IDENTIFY_SYSTEM",
+            progress,
+        )?;
+        let mut theirs = theirs.lines().next_back().unwrap_or_default().split('|');
+        let (identity, timeline) = (theirs.next(), theirs.next().unwrap_or_default());
+        let is_whole = self.data() == Data::Whole;
+        let own = match is_whole || self.is_new_copy() {
+            // An operator's word is needed to overwrite data that cannot be identified.
+            true if source.is_void => self.lineage().ok(),
+            true => Some(self.lineage()?),
+            false => None,
+        };
+        let is_other = |own: &Lineage| Some(own.identity.to_string().as_str()) != identity;
+        if is_whole && own.as_ref().is_some_and(is_other) {
+            return Err(Trouble(format!(
+                "{} holds another database than the primary on {}, and is left as it is. Empty it \
+                 only if you are sure that the primary has the right one",
+                self.server.settings.data.display(),
+                source.peer.name
+            )));
+        }
+        if is_whole && own.is_some() {
+            self.retire_as_primary(source)?;
+        }
+        let tries = self.following.tries_in_vain;
+        let own = own.filter(|own| !source.anew && !is_other(own));
+        // Data from before starts had names is compared by timelines.
+        let has_names = |theirs: &&Lineage| {
+            let is_named = |own: &Lineage| own.starts != [(Lineage::FIRST, 0)];
+            own.as_ref()
+                .is_some_and(|own| is_named(own) || own.is_beginning_of(theirs))
+        };
+        let theirs = source.lineage.filter(has_names);
+        let shared = own.as_ref().zip(theirs);
+        let shared = shared.and_then(|(own, theirs)| own.shared_with(theirs));
+        let is_beginning = own.as_ref().is_some_and(|own| match theirs {
+            Some(_) => shared == Some(own.position),
+            None => !is_whole,
+        });
+        if is_beginning && tries == 0 {
+            return Ok(());
+        }
+        self.stop_standby()?;
+        if is_whole {
+            self.server.check_config()?;
+        }
+        let is_comparable = match theirs {
+            Some(_) => shared.is_some(),
+            None => own.is_some() && !self.notes.join(UNOPENED).exists(),
+        };
+        // A first try can fail because the primary went away. A second rewind can find more.
+        if is_whole && is_comparable && tries < 2 {
+            // Until its first checkpoint the primary's control file names the old timeline.
+            let sql = "SELECT timeline_id FROM pg_control_checkpoint()";
+            // A primary without a free connection can only be copied.
+            let found = self.ask_primary(&to, sql, progress);
+            if found.inspect_err(|_| self.following.tries_in_vain += 1)? != timeline {
+                self.ask_primary(&to, "CHECKPOINT", progress)?;
+            }
+            self.configure_standby(site, source, None)?;
+            self.refill().share_lost_and_found();
+            if self.refill().rewind(&to, shared, progress).is_ok() {
+                return Ok(());
+            }
+        }
+        self.copy_anew(&to, source, progress)
+    }
+
+    fn copy_anew(&mut self, to: &str, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
+        let rest = self.following.rest.clone();
+        let rest = rest.filter(|(key, ..)| key == source.key);
+        let pause = match rest {
+            Some((.., until, why)) if Instant::now() < until => return Err(Trouble(why)),
+            Some((_, pause, ..)) => COPY_PAUSES[1].min(pause * 2),
+            None => COPY_PAUSES[0],
+        };
+        let copied = self.refill().copy(to, progress);
+        self.following.rest = copied
+            .clone()
+            .err()
+            .map(|Trouble(why)| (source.key.to_owned(), pause, Instant::now() + pause, why));
+        copied.inspect(|()| self.following.tries_in_vain = 0)
+    }
+
+    fn configure_standby(&self, site: &Site, source: &Source<'_>, to: Option<&str>) -> Outcome {
+        let setup = self.setup(site);
+        let name = links::name(site.me.number);
+        let lines = to.map(|to| {
+            let to = format!("{to} application_name={name} options='-c wal_sender_timeout=5s'");
+            format!("primary_conninfo = {}\n", quoted(&to)) + &self.slot_settings(site)
+        });
+        setup.set("source", lines.as_deref())?;
+        setup.set("closed", None)?;
+        setup.set("slots", None)?;
+        // Should somebody promote it by hand, its commits wait for a standby that never comes.
+        setup.write(&Waiting::for_all([source.peer.number].into()))?;
+        setup
+            .admit(&setup.their_rules(&self.server.config())?)
+            .map(drop)
+    }
+
+    /// Gives the data the primary's history, and lets it stream from there.
+    pub(super) fn attach(&mut self, site: &Site, source: &Source<'_>) -> Outcome {
+        self.refill().restore_own_files()?;
+        let timeline = source.peer.fact(&self.resource, "timeline");
+        let timeline = timeline.and_then(|text| text.parse().ok()).unwrap_or(0);
+        match source.lineage {
+            Some(lineage) => history::write(&self.server, timeline, lineage)?,
+            None => history::forget(&self.server)?,
+        }
+        files::forget(&self.notes.join(UNOPENED))?;
+        // A new start of the primary is the time at which a standby takes up changed settings.
+        let is_as_born = |one: &Running| {
+            self.birth(one)
+                .is_some_and(|(then, _)| then == self.digest(site))
+        };
+        let must_restart = self.standby().is_some_and(|one| {
+            !self.can_stay(&one) || !is_as_born(&one) && self.server.check_config().is_ok()
+        });
+        if must_restart {
+            self.stop_standby()?;
+        }
+        let running = self.standby();
+        if running.is_none() {
+            self.setup(site).set("broken", None)?;
+        }
+        self.configure_standby(site, source, Some(&self.connection(site, source)?))?;
+        let following = &mut self.following;
+        (following.streamed_at, following.moved, following.ended) = (None, None, None);
+        if let Some(running) = running {
+            return self.reload(site, &running, "current_setting('primary_conninfo') <> ''");
+        }
+        let limits = Control::read(&self.server)?.limits;
+        let process = self.server.start(Purpose::Standby, Purpose::STANDBY)?;
+        let birth = format!("{}|{}|{limits:?}", process.pid, self.digest(site));
+        self.setup(site).set(DETACHABLE, Some(&birth))?;
+        let process = self.following.process.insert(process);
+        while self.server.running().is_none() {
+            process.lives()?;
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Ok(())
+    }
+}

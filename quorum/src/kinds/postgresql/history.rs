@@ -1,0 +1,175 @@
+//! What a data directory holds: its control file, and the list of its starts.
+//!
+//! The list is the file `qctl_starts` in the data directory, so backups and snapshots carry it. Its
+//! first line is the timeline of the last start, or 0 while that is not known. A higher timeline in
+//! the data means that somebody else has promoted or recovered it.
+
+use super::server::Server;
+use super::wal::{self, Point, Sizes};
+use crate::kinds::standby::{files, tool};
+use crate::kinds::{Outcome, Trouble};
+use quorum_core::copies::Lineage;
+
+pub(super) const STARTS: &str = "qctl_starts";
+
+/// The settings of which a standby needs at least its primary's values: their names in the control
+/// file and in the configuration, and their defaults.
+const LIMITS: [(&str, &str, u64); 5] = [
+    ("max_connections", "max_connections", 100),
+    ("max_worker_processes", "max_worker_processes", 8),
+    ("max_wal_senders", "max_wal_senders", 10),
+    ("max_prepared_xacts", "max_prepared_transactions", 0),
+    ("max_locks_per_xact", "max_locks_per_transaction", 64),
+];
+
+/// The output of `pg_controldata`.
+#[derive(Clone, Debug)]
+pub(super) struct Control {
+    pub(super) identity: u64,
+    pub(super) state: String,
+    pub(super) sizes: Sizes,
+    /// A recovery reads the log from here.
+    pub(super) redo: u64,
+    /// The log reaches at least this far.
+    known: Point,
+    /// That is the start of the last checkpoint's record.
+    is_checkpoint: bool,
+    /// The name, the primary's value and the default of each limit.
+    pub(super) limits: Vec<(&'static str, u64, u64)>,
+}
+
+impl Control {
+    pub(super) fn read(server: &Server) -> Result<Self, Trouble> {
+        let text = tool::quick(server.command("pg_controldata")?.arg(&server.settings.data))?;
+        let data = server.settings.data.display();
+        Self::parse(&text).ok_or_else(|| Trouble(format!("the control file in {data} is damaged")))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let field = |name: &str| {
+            let mut lines = text.lines();
+            let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+            value.map(str::trim)
+        };
+        let number = |name: &str| field(name)?.parse::<u64>().ok();
+        let size =
+            |name| number(name).filter(|n| n.is_power_of_two() && (1024..=1 << 30).contains(n));
+        let point = |position, timeline| {
+            let timeline = field(timeline)?.parse::<u32>().ok()?;
+            Some((wal::position(field(position)?)?, timeline))
+        };
+        let checkpoint = point(
+            "Latest checkpoint location",
+            "Latest checkpoint's TimeLineID",
+        )?;
+        let replayed = point(
+            "Minimum recovery ending location",
+            "Min recovery ending loc's timeline",
+        )?;
+        let (position, timeline) = checkpoint.max(replayed);
+        let limit =
+            |(field, name, default)| Some((name, number(&format!("{field} setting"))?, default));
+        Some(Self {
+            identity: number("Database system identifier")?,
+            state: field("Database cluster state")?.to_owned(),
+            sizes: Sizes {
+                page: size("WAL block size").filter(|page| *page <= 1 << 16)?,
+                segment: size("Bytes per WAL segment")?,
+            },
+            redo: wal::position(field("Latest checkpoint's REDO location")?)?,
+            is_checkpoint: checkpoint >= replayed,
+            known: Point { position, timeline },
+            limits: LIMITS.into_iter().map(limit).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Whether the data last ran as a primary, and can start as one without a promotion.
+    pub(super) fn is_of_primary(&self, server: &Server) -> bool {
+        let is_standby = ["shut down in recovery", "in archive recovery"].contains(&&*self.state);
+        !is_standby && !server.file("backup_label").exists()
+    }
+
+    /// The end of the log. `reached` is a point that it is known to have.
+    pub(super) fn end(&self, server: &Server, reached: Option<Point>) -> Point {
+        let is_fixed = reached.is_none() && self.is_of_primary(server);
+        let highest = if is_fixed {
+            self.known.timeline
+        } else {
+            u32::MAX
+        };
+        let mut from = reached.unwrap_or(self.known);
+        from.timeline = from.timeline.max(self.known.timeline);
+        let is_record = self.is_checkpoint && from.position == self.known.position;
+        wal::end(&server.file("pg_wal"), self.sizes, from, is_record, highest)
+    }
+
+    /// The history of the data, whose log ends here.
+    pub(super) fn lineage(&self, server: &Server, end: Point) -> Lineage {
+        let listed = read(server).filter(|(_, listed)| listed.identity == self.identity);
+        let (timeline, starts) = listed.map_or((0, Vec::new()), |(at, one)| (at, one.starts));
+        let mut lineage = Lineage::new(self.identity, starts, end.position);
+        if is_recovered_by_hand(server) {
+            // It has written on under the name of a start that went elsewhere.
+            lineage.starts = vec![(Lineage::UNKNOWN, 0)];
+        } else if timeline != 0 && end.timeline > timeline {
+            let history = server.file(&format!("pg_wal/{:08X}.history", end.timeline));
+            let fork = fork_from(&server.read(&history).unwrap_or_default(), timeline);
+            lineage.starts.retain(|(_, began)| *began <= fork);
+            lineage.starts.push((Lineage::UNKNOWN, fork));
+        }
+        lineage
+    }
+}
+
+/// Where the timeline with this history file has left that one; 0 if it never was on it.
+fn fork_from(history: &str, timeline: u32) -> u64 {
+    let fork = history.lines().find_map(|line| {
+        let mut words = line.split_whitespace();
+        words
+            .next()
+            .filter(|parent| parent.parse() == Ok(timeline))?;
+        wal::position(words.next()?)
+    });
+    fork.unwrap_or(0)
+}
+
+/// The timeline and the starts in the file.
+pub(super) fn read(server: &Server) -> Option<(u32, Lineage)> {
+    let text = server.read(&server.file(STARTS))?;
+    let (timeline, lineage) = text.split_once('\n')?;
+    Some((timeline.parse().ok()?, lineage.trim_end().parse().ok()?))
+}
+
+pub(super) fn write(server: &Server, timeline: u32, lineage: &Lineage) -> Outcome {
+    server.keep(&server.file(STARTS), &format!("{timeline}\n{lineage}\n"))
+}
+
+/// The data is about to be written by a program that does not name its starts.
+pub(super) fn forget(server: &Server) -> Outcome {
+    files::forget(&server.file(STARTS))
+}
+
+/// Whether somebody has put a backup in the place of the data, and perhaps recovered it by hand.
+pub(super) fn is_backup(server: &Server) -> bool {
+    let exists = |name| server.file(name).exists();
+    exists("backup_label") || exists("recovery.signal") || is_recovered_by_hand(server)
+}
+
+/// The cluster removes `backup_label.old` while one of its own servers runs.
+fn is_recovered_by_hand(server: &Server) -> bool {
+    let is_foreign = |options: String| !options.contains(&*server.folder.to_string_lossy());
+    server.file("backup_label.old").exists()
+        && (server.read(&server.file("postmaster.opts"))).is_some_and(is_foreign)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::fork_from;
+
+    #[test]
+    fn a_history_file_says_where_each_earlier_timeline_was_left() {
+        let history = "1\t0/3000158\tno recovery target specified\n\n3\t1/A0\tbefore 2026\n";
+        let forks = [1, 2, 3].map(|timeline| fork_from(history, timeline));
+        assert_eq!(forks, [0x300_0158, 0, 0x1_0000_00a0]);
+    }
+}

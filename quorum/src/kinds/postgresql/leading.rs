@@ -1,0 +1,186 @@
+//! The service's part of a primary: it prepares the start, opens the server, and watches its
+//! standbys.
+
+use super::copy::DatabaseCopy;
+use super::following::VOUCHED;
+use super::history;
+use super::links::Waiting;
+use super::primary::Plan;
+use super::server::{Purpose, Running};
+use crate::kinds::standby::{Promotion, Sight, Site, Stand, files, gate};
+use crate::kinds::{Outcome, Trouble};
+use nix::sys::signal::{Signal, kill};
+use quorum_core::copies::{Lineage, Link};
+use std::time::Duration;
+
+/// The durable note of a start that has not opened. An older primary knows nothing of such a start.
+pub(super) const UNOPENED: &str = "unopened";
+/// The content of the note `vouched` from the promotion of such a standby on.
+const VOUCHED_START: &str = "start";
+/// When one process of a server crashes, all the others have ended after this time.
+const CRASH_SHOWS_WITHIN: Duration = Duration::from_millis(20);
+
+impl DatabaseCopy {
+    /// Closes the configuration, names the start, and leaves the worker its plan.
+    pub(super) fn prepare_start(&mut self, site: &Site, promotion: &Promotion<'_>) -> Outcome {
+        let is_backup = history::is_backup(&self.server);
+        if is_backup && site.has_record && !promotion.is_forced {
+            let (group, me) = (&site.group, &site.me.name);
+            let command = match site.has_level_three {
+                true => format!("restore {group} --on {me}"),
+                false => format!("start {group} --from {me}"),
+            };
+            return Err(Trouble(format!(
+                "the copy on this node is a backup (to start from it: qctl group {command})"
+            )));
+        }
+        self.refill().tidy()?;
+        self.refill().share_lost_and_found();
+        let is_vouched = self.standby().is_some_and(|one| self.is_vouched(&one));
+        if self.standby().is_some_and(|one| !self.can_stay(&one)) {
+            self.stop_standby()?;
+        }
+        let standby = self.standby();
+        let (control, end) = self.extent(standby.as_ref(), None)?;
+        let server = &self.server;
+        let is_seeded = is_backup && server.file("standby.signal").exists();
+        if is_seeded
+            && server
+                .config()
+                .get("restore_command")
+                .is_some_and(|one| !one.is_empty())
+        {
+            server.keep(&server.file("recovery.signal"), "")?;
+        }
+        let purpose = if server.file("recovery.signal").exists() {
+            Purpose::Restore
+        } else if standby.is_none() && control.is_of_primary(server) {
+            Purpose::Primary
+        } else {
+            Purpose::Standby
+        };
+        let mut lineage = control.lineage(server, end);
+        if is_backup {
+            // Where its recovery ends is not known, so it shares nothing with any other copy.
+            lineage.starts = vec![(promotion.name, 0)];
+        } else {
+            lineage.begin(promotion.name, promotion.mark);
+        }
+        let setup = self.setup(site);
+        setup.set(VOUCHED, is_vouched.then_some(VOUCHED_START))?;
+        setup.set("closed", Some(""))?;
+        setup.set("source", None)?;
+        setup.set("slots", None)?;
+        if standby.is_none() {
+            setup.set("broken", None)?;
+        }
+        setup.admit("")?;
+        self.links = super::links::Links::default();
+        self.set_waiting(site, &Self::waiting(site, promotion.awaited, None))?;
+        files::keep(&self.notes.join(UNOPENED), "")?;
+        history::write(&self.server, 0, &lineage)?;
+        self.following = super::following::Following::default();
+        let end = end.position;
+        let mut present = site.peers.iter().filter(|peer| peer.is_present);
+        let has_successor = present.any(|peer| promotion.awaited.contains(&peer.name));
+        Plan {
+            purpose,
+            end,
+            has_successor,
+        }
+        .write(&self.server.folder)
+    }
+
+    /// Makes commits wait for these standbys, in a running server too.
+    pub(super) fn set_waiting(&mut self, site: &Site, waiting: &Waiting) -> Outcome {
+        let setup = self.setup(site);
+        let is_another = setup.waiting() != *waiting;
+        setup.write(waiting)?;
+        if is_another {
+            self.links.reset();
+        }
+        let Some(running) = self.server.running() else {
+            return Ok(());
+        };
+        let setting = waiting.setting();
+        let is_in_force = format!("current_setting('synchronous_standby_names') = '{setting}'");
+        self.reload(site, &running, &is_in_force)
+    }
+
+    pub(super) fn open_primary(&mut self, site: &Site) -> Outcome {
+        let ended = || Trouble("PostgreSQL has ended before it opened".into());
+        let running = self.server.running().ok_or_else(ended)?;
+        files::forget(&self.notes.join(UNOPENED))?;
+        let setup = self.setup(site);
+        setup.set("closed", None)?;
+        setup.write(&setup.waiting())?;
+        self.admit_clients(site, &running)?;
+        let _has_ended = kill(running.pid, Signal::SIGHUP);
+        Ok(())
+    }
+
+    pub(super) fn look_at_primary(
+        &mut self,
+        site: &Site,
+        running: &Running,
+    ) -> Result<Sight, Trouble> {
+        let mut sight = Sight::new(self.data(), Stand::Primary);
+        let is_closed = self.setup(site).is_closed();
+        if is_closed && !gate::has_run(&self.server.folder) {
+            return Ok(sight);
+        }
+        if !running.is_ready {
+            return Err(Trouble("PostgreSQL is starting or stopping".into()));
+        }
+        // The worker has set the password of this start, so no standby connects by itself.
+        if is_closed && self.setup(site).set("closed", Some("to clients"))? {
+            self.keep_slots(site, running)?;
+            self.setup(site).admit("")?;
+            let _has_ended = kill(running.pid, Signal::SIGHUP);
+        }
+        let control = &self.known(Some(running))?.control;
+        let (identity, sizes) = (control.identity, control.sizes);
+        let written = self.setup(site).waiting();
+        let found = self.with(running, |session, links| {
+            links.look(session, &written, sizes, is_closed)
+        })?;
+        if !is_closed && found.values().any(|standing| standing.link == Link::Lost) {
+            // A crash of the primary ends its senders too, and must not make its standbys stale.
+            std::thread::sleep(CRASH_SHOWS_WITHIN);
+            self.ask(running, "SELECT;")?;
+        }
+        for (number, standing) in found {
+            let peer = site.peers.iter().find(|peer| peer.number == number);
+            let name = peer.map_or_else(|| format!("node {number}"), |peer| peer.name.clone());
+            sight
+                .replayed
+                .extend(standing.replayed.map(|at| (name.clone(), at)));
+            sight.links.insert(name, standing.link);
+        }
+        sight.acks = written.acks.filter(|_| !written.is_strict);
+        let mut counted = site.peers.iter().filter(|peer| !peer.is_asynchronous);
+        if written.is_strict && !counted.any(|peer| sight.replayed.contains_key(&peer.name)) {
+            let fault = "commits wait for a standby, because the group is strict";
+            sight.faults.push(fault.into());
+        }
+        let note = |name| files::read(&self.server.folder.join(name));
+        sight.is_vouched = note(VOUCHED).is_some_and(|note| note == VOUCHED_START);
+        if !gate::has_run(&self.server.folder) {
+            // An older program has started it, so a list of starts in its data is out of date.
+            history::forget(&self.server)?;
+        } else if let Some((timeline, listed)) = history::read(&self.server) {
+            sight.facts.set("starts", listed.to_string());
+            let began = listed.starts.last().map_or(0, |(_, began)| *began);
+            let position = self.links.settled.max(began);
+            sight.lineage = Some(Lineage::new(identity, listed.starts, position));
+            sight.timeline = Some(timeline);
+            sight.facts.set("timeline", timeline.to_string());
+        }
+        sight.facts.set("port", running.port.clone());
+        sight.facts.set("slots", note("slots").unwrap_or_default());
+        if !is_closed {
+            self.audit(site, running, &mut sight);
+        }
+        Ok(sight)
+    }
+}

@@ -1,0 +1,276 @@
+//! The configuration with which the cluster runs a server.
+//!
+//! The server reads a `postgresql.conf` and a `pg_hba.conf` in the resource's folder, which contain
+//! the administrator's files. Both are made from these notes in that folder:
+//!
+//! | note | meaning |
+//! |---|---|
+//! | `closed` | clients are kept out and nothing is archived; standbys too while the note is empty |
+//! | `source` | the settings with which a standby follows its primary |
+//! | `slots` | the nodes that have a replication slot on this primary |
+//! | `good.conf`, `good.hba` | the administrator's files when they last had no error |
+//! | `broken` | `postgresql.conf` has an error, so `good.conf` stands in for it |
+//!
+//! The last line of the made `postgresql.conf` says which standbys commits wait for. From protocol
+//! level 3 on it is also in `postgresql.auto.conf`, where every server finds it, however it is
+//! started.
+
+use super::config::{Config, Line, quoted};
+use super::links::Waiting;
+use super::server::{AUTO, ROLE, Server};
+use crate::kinds::standby::{Site, files};
+use crate::kinds::{Outcome, Trouble};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+const SYNCHRONOUS: &str = "synchronous_standby_names";
+const ARCHIVING: [&str; 2] = ["archive_command", "archive_library"];
+/// A setting of `ALTER SYSTEM` has this before its name while the server is closed.
+const HELD: &str = "qctl.held_";
+
+pub(super) struct Setup<'a> {
+    pub(super) server: &'a Server,
+    pub(super) site: &'a Site,
+}
+
+/// Whether `ALTER SYSTEM` has no say in this setting.
+fn is_owned(name: &str) -> bool {
+    [SYNCHRONOUS, "primary_conninfo", "primary_slot_name"].contains(&name)
+        || name.starts_with("recovery_target")
+}
+
+fn assignment(line: &str) -> Option<Line> {
+    let mut line = Line::parse(line).ok()??;
+    if let Some(name) = line.name.strip_prefix(HELD) {
+        line.name = name.to_owned();
+    }
+    Some(line)
+}
+
+impl Setup<'_> {
+    fn note(&self, name: &str) -> Option<String> {
+        files::read(&self.server.folder.join(name))
+    }
+
+    /// Sets or removes a note. Has that changed it?
+    pub(super) fn set(&self, name: &str, text: Option<&str>) -> Result<bool, Trouble> {
+        let path = self.server.folder.join(name);
+        match text {
+            _ if self.note(name).as_deref() == text => Ok(false),
+            Some(text) => files::put_for(&path, text, self.server.uid()).map(|()| true),
+            None => files::remove(&path).map(|()| true),
+        }
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.note("closed").is_some()
+    }
+
+    /// Which standbys the made configuration waits for.
+    pub(super) fn waiting(&self) -> Waiting {
+        let text = self.note("postgresql.conf").unwrap_or_default();
+        Waiting::of_line(text.lines().next_back().unwrap_or_default())
+    }
+
+    /// The port of the server, if the administrator's configuration does not choose it.
+    pub(super) fn fixed_port(&self) -> Option<u16> {
+        let earlier = self.site.keeps_earlier_defaults.then_some(5432);
+        self.server.settings.port.or(earlier)
+    }
+
+    /// The `pg_hba.conf` that the administrator's configuration names.
+    pub(super) fn configured_hba(&self, config: &Config) -> PathBuf {
+        let named = config.get("hba_file").map(|file| self.server.file(&file));
+        named.unwrap_or_else(|| self.server.settings.config().with_file_name("pg_hba.conf"))
+    }
+
+    /// The administrator's `pg_hba.conf` that is in force.
+    pub(super) fn hba(&self, config: &Config) -> PathBuf {
+        let settings = &self.server.settings;
+        match &settings.hba {
+            Some(named) => named.clone(),
+            None if self.site.keeps_earlier_defaults => {
+                settings.config().with_file_name("pg_hba.conf")
+            }
+            None => self.configured_hba(config),
+        }
+    }
+
+    /// Writes the configuration. Has that changed it?
+    pub(super) fn write(&self, waiting: &Waiting) -> Result<bool, Trouble> {
+        let (settings, folder) = (&self.server.settings, &self.server.folder);
+        let path = |path: &Path| quoted(&path.to_string_lossy());
+        let theirs = settings.config();
+        let included = self.note("broken").map(|_| folder.join("good.conf"));
+        let mut text = format!(
+            "# Written by qctl. The included file can change the settings above it.
+listen_addresses = '*'
+wal_keep_size = 1GB
+ident_file = {}
+include {}
+data_directory = {}
+hba_file = {}
+hot_standby = on
+wal_log_hints = on
+restart_after_crash = off
+primary_conninfo = ''
+primary_slot_name = ''
+",
+            path(&theirs.with_file_name("pg_ident.conf")),
+            path(included.as_ref().unwrap_or(&theirs)),
+            path(&settings.data),
+            path(&folder.join("pg_hba.conf")),
+        );
+        text.extend(self.fixed_port().map(|port| format!("port = {port}\n")));
+        text.extend(self.note("source"));
+        if self.is_closed() {
+            text.extend(ARCHIVING.map(|name| format!("{name} = ''\n")));
+        }
+        if let Some(slots) = self.note("slots") {
+            let slots = waiting.among(&slots);
+            let _ = writeln!(text, "synchronized_standby_slots = '{slots}'");
+        }
+        text += &waiting.line();
+        let is_altered = self.write_altered(None, Some(waiting))?;
+        Ok(self.set("postgresql.conf", Some(&text))? || is_altered)
+    }
+
+    /// What `ALTER SYSTEM` has set, without the settings that the cluster owns.
+    pub(super) fn altered(&self) -> String {
+        let text = self
+            .server
+            .read(&self.server.file(AUTO))
+            .unwrap_or_default();
+        let lines = text.lines().filter_map(assignment);
+        let lines = lines.filter(|line| !is_owned(&line.name));
+        lines.map(|line| line.text()).collect()
+    }
+
+    /// Brings `postgresql.auto.conf` in line with the notes, and gives it the `primarys` settings.
+    /// Without `waiting` nothing of the cluster is left in it. Has that changed it?
+    pub(super) fn write_altered(
+        &self,
+        primarys: Option<&str>,
+        waiting: Option<&Waiting>,
+    ) -> Result<bool, Trouble> {
+        let path = self.server.file(AUTO);
+        let before = self.server.read(&path);
+        if before.is_none() && path.exists() {
+            return Err(Trouble(format!("{} cannot be read", path.display())));
+        }
+        let before = before.unwrap_or_default();
+        let is_closed = waiting.is_some() && self.is_closed();
+        let is_restore = self.server.file("recovery.signal").exists();
+        let wanted = waiting.filter(|_| self.site.has_level_three);
+        let mut wanted = wanted.map(|waiting| format!("{SYNCHRONOUS} = '{}'\n", waiting.setting()));
+        let mut text = String::new();
+        for written in primarys.unwrap_or(&before).lines() {
+            match assignment(written) {
+                Some(line) if line.name == SYNCHRONOUS => text.extend(wanted.take()),
+                Some(line) if ARCHIVING.contains(&&*line.name) => {
+                    text.extend(is_closed.then_some(HELD));
+                    text += &line.text();
+                }
+                Some(line) if is_owned(&line.name) && !is_restore => {}
+                Some(line) if line.name.starts_with("primary_") => {}
+                Some(_) | None => text.extend([written, "\n"]),
+            }
+        }
+        text.extend(wanted);
+        if text == before {
+            return Ok(false);
+        }
+        self.server.keep(&path, &text).map(|()| true)
+    }
+
+    /// Turns these lines of `postgresql.auto.conf` into comments.
+    pub(super) fn disable_altered(&self, numbers: &[usize]) -> Outcome {
+        let path = self.server.file(AUTO);
+        let Some(text) = self.server.read(&path).filter(|_| !numbers.is_empty()) else {
+            return Ok(());
+        };
+        let line = |(number, line)| match numbers.contains(&number) {
+            true => format!("# disabled by qctl, because it has an error: {line}\n"),
+            false => format!("{line}\n"),
+        };
+        let text: String = (1..).zip(text.lines()).map(line).collect();
+        self.server.keep(&path, &text)
+    }
+
+    /// The administrator's rules of access, with the files that they name made absolute.
+    pub(super) fn their_rules(&self, config: &Config) -> Result<String, Trouble> {
+        let file = self.hba(config);
+        let missing = || Trouble(format!("{} cannot be read", file.display()));
+        let rules = self.server.read(&file).ok_or_else(missing)?;
+        Ok(anchored(&rules, file.parent().unwrap_or(&file)))
+    }
+
+    /// Writes these rules behind the cluster's own, unless the server is closed. Has that changed
+    /// the file?
+    pub(super) fn admit(&self, theirs: &str) -> Result<bool, Trouble> {
+        let closed = self.note("closed");
+        let mut text = format!("local postgres \"{}\" peer\n", self.server.settings.user);
+        let addresses = self.site.peers.iter().flat_map(|peer| &peer.addresses);
+        for address in addresses.filter(|_| closed.as_deref() != Some("")) {
+            let bits = if address.is_ipv4() { 32 } else { 128 };
+            let _ = writeln!(
+                text,
+                "host replication,postgres {ROLE} {address}/{bits} scram-sha-256"
+            );
+        }
+        text += &format!("host all,replication {ROLE} all reject\n");
+        text.extend(closed.is_none().then_some(theirs));
+        self.set("pg_hba.conf", Some(&text))
+    }
+}
+
+/// Rules of `pg_hba.conf` in which every relative name of a file is below this folder.
+fn anchored(rules: &str, folder: &Path) -> String {
+    let mut text = String::new();
+    for line in rules.lines() {
+        let first = line.split_whitespace().next().unwrap_or_default();
+        let is_include = ["include", "include_if_exists", "include_dir"].contains(&first);
+        let (mut rest, mut words) = (line, 0);
+        while !rest.is_empty() && !rest.starts_with('#') {
+            let mut is_quoted = false;
+            let end = rest.find(|c: char| {
+                is_quoted ^= c == '"';
+                !is_quoted && (c.is_whitespace() || ",#".contains(c))
+            });
+            let first = rest.chars().next().map_or(0, char::len_utf8);
+            let (word, after) = rest.split_at(end.unwrap_or(rest.len()).max(first));
+            words += usize::from(end != Some(0));
+            let whole = |name: &str| folder.join(name.replace('"', "")).display().to_string();
+            text += &match word.strip_prefix('@').filter(|name| !name.is_empty()) {
+                Some(name) => format!("@\"{}\"", whole(name)),
+                None if is_include && words == 2 && end != Some(0) => {
+                    format!("\"{}\"", whole(word))
+                }
+                None => word.to_owned(),
+            };
+            rest = after;
+        }
+        text.extend([rest, "\n"]);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::anchored;
+    use std::path::Path;
+
+    #[test]
+    fn files_that_rules_name_are_found_beside_the_administrators_file() {
+        for (rule, wanted) in [
+            (
+                "host a,@dbs @/u all trust # @no",
+                "host a,@\"/etc/pg/dbs\" @\"/u\" all trust # @no",
+            ),
+            (" include_dir  hba.d", " include_dir  \"/etc/pg/hba.d\""),
+            ("local \"@a b\" x@y peer", "local \"@a b\" x@y peer"),
+        ] {
+            assert_eq!(anchored(rule, Path::new("/etc/pg")), format!("{wanted}\n"));
+        }
+    }
+}
