@@ -152,6 +152,18 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
             yes,
             at_ms: 0,
         },
+        ("group", "restore") => Verb::RestoreGroup {
+            group: name()?,
+            node: words.option("on").unwrap_or_default().into(),
+            yes,
+            at_ms: 0,
+        },
+        ("group", "refill") => Verb::RefillCopy {
+            group: name()?,
+            node: words.option("on").unwrap_or_default().into(),
+            yes,
+            at_ms: 0,
+        },
         ("group", "start") => Verb::StartGroup { group: name()? },
         ("group", "stop") => Verb::StopGroup { group: name()? },
         ("group", "restart") => Verb::RestartGroup { group: name()? },

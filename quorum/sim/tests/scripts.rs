@@ -5,13 +5,18 @@ use quorum_core::arbitration::Guards;
 use std::path::Path;
 
 fn run(path: &Path) {
-    if path.components().any(|part| part.as_os_str() == "copies") {
+    let is_in = |folder| path.parent().is_some_and(|parent| parent.ends_with(folder));
+    if is_in("copies") {
         let mut script = quorum_sim::copies::script::Script::default();
         return goldenscript::run(&mut script, path).expect("the script runs as written");
     }
+    if is_in("databases") {
+        let mut script = quorum_sim::cluster::DatabaseScript::default();
+        return goldenscript::run(&mut script, path).expect("the script runs as written");
+    }
     let written = std::fs::read_to_string(path).expect("the script is there");
-    let is_cluster = path.components().any(|part| part.as_os_str() == "cluster");
-    let has_guest = path.components().any(|part| part.as_os_str() == "guests");
+    let is_cluster = is_in("cluster");
+    let has_guest = is_in("guests");
     let comes_out = if has_guest {
         let played =
             goldenscript::generate(&mut quorum_sim::cluster::GuestScript::default(), &written);

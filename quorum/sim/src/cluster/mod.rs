@@ -26,6 +26,7 @@
 //! | what a seed means, and when all is over | `plan` |
 //! | every single fault at every moment | `one_fault` |
 //! | a guest that migrates | `guests` |
+//! | a replicated database whose starts fail, and whose copies are rolled back | `databases` |
 //! | what a change, a join and a failover cost | `growth` |
 //! | forecasts, compared with the failures that they predict | `forecasts` (tests) |
 //! | what must hold | `checkers` |
@@ -39,6 +40,7 @@ mod cables;
 pub mod checkers;
 mod contender;
 mod counts;
+mod databases;
 mod disks;
 mod faults;
 mod first;
@@ -70,6 +72,9 @@ mod world;
 mod writer;
 
 pub use checkers::excuses;
+#[cfg(feature = "script")]
+pub use databases::DatabaseScript;
+pub use databases::{DatabaseTally, run_with_database};
 pub use growth::{Cost, Growth};
 #[cfg(feature = "script")]
 pub use guests::GuestScript;

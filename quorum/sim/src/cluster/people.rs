@@ -28,6 +28,8 @@ pub(super) struct People {
     /// All requests, and all final answers, by their numbers.
     pub(super) asked: BTreeMap<u64, Request>,
     pub(super) answers: BTreeMap<u64, Answer>,
+    /// Answers are kept even though no checker reads them.
+    pub(super) keeps_answers: bool,
 }
 
 impl World {
@@ -94,7 +96,7 @@ impl World {
         });
         self.people.open.remove(&ticket);
         self.people.answer = Some((ticket, answer.clone()));
-        if self.truth.news.is_some() {
+        if self.truth.news.is_some() || self.people.keeps_answers {
             self.people.answers.insert(ticket, answer.clone());
         }
         self.checkers.answered(ticket, answer);

@@ -1,5 +1,6 @@
 //! Replicated groups from seeds. `SEEDS=100000` searches further.
 
+use quorum_sim::cluster::DatabaseTally;
 use quorum_sim::copies::{Shape, run};
 
 fn shape(seed: u64, writes_wait: bool) -> Shape {
@@ -30,4 +31,24 @@ fn no_world_loses_a_write_or_promotes_an_old_copy() {
 fn writes_that_do_not_wait_for_a_lost_copy_are_noticed() {
     let broken = (0..50).find_map(|seed| run(seed, shape(seed, false)).err());
     assert!(broken.is_some_and(|why| why.contains("old copy")));
+}
+
+#[test]
+#[expect(clippy::print_stdout, reason = "the figures of a long search")]
+fn a_database_loses_no_write_to_failing_starts_rollbacks_and_changes_of_the_owner() {
+    let seeds = std::env::var("SEEDS").map_or(7, |seeds| seeds.parse().expect("a number"));
+    let run =
+        |seed| quorum_sim::cluster::run_with_database(seed).unwrap_or_else(|why| panic!("{why}"));
+    let tallies: Vec<DatabaseTally> = (0..seeds).map(run).collect();
+    let sum = |of: fn(&DatabaseTally) -> u64| tallies.iter().map(of).sum::<u64>();
+    let (writes, openings) = (sum(|one| one.writes), sum(|one| one.openings));
+    let (failed, rollbacks) = (sum(|one| one.failed_starts), sum(|one| one.rollbacks));
+    let (owners, unseen) = (sum(|one| one.owners), sum(|one| one.unseen));
+    println!(
+        "{seeds} worlds: {owners} owners, {openings} openings, {failed} failures, {rollbacks} \
+         rollbacks, {writes} writes kept, {} given up, {unseen} lost unseen",
+        sum(|one| one.discarded)
+    );
+    assert!(writes > 10 * seeds && openings > 2 * seeds && owners > 2 * seeds);
+    assert!(failed > seeds && rollbacks > 0);
 }

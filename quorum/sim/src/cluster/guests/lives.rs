@@ -194,7 +194,7 @@ impl World {
         world
     }
 
-    pub(super) fn ask_anywhere(&mut self, verb: Verb) -> Option<u64> {
+    pub(in crate::cluster) fn ask_anywhere(&mut self, verb: Verb) -> Option<u64> {
         let on = (1..=3).find(|one| self.hosts[one].is_awake())?;
         self.ask_for(on, verb)
     }
@@ -204,7 +204,7 @@ impl World {
         self.ask_anywhere(Verb::MoveGroup { group, to })
     }
 
-    pub(super) fn cut_between(&mut self, one: u8, other: u8) {
+    pub(in crate::cluster) fn cut_between(&mut self, one: u8, other: u8) {
         self.network.cut(one, other);
         self.network.cut(other, one);
         self.relink_soon(one, other);

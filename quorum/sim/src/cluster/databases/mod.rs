@@ -1,0 +1,342 @@
+//! A database that starts closed, on a whole cluster: the shipped stewards ask the shipped nodes,
+//! so leases end and owners change for real while starts fail and copies are rolled back.
+//!
+//! Like PostgreSQL, a standby confirms writes by their positions alone, so a copy that follows a
+//! primary of another history loses writes here too.
+//!
+//! | checked whenever a primary opens or acknowledges | |
+//! |---|---|
+//! | it has every acknowledged write | unless an operator has given them up |
+//! | or else it was rolled back | and no current copy with all of them was heard during its start |
+//!
+//! | file | what it has |
+//! |---|---|
+//! | `server` | one node's data, server and worker |
+//! | `service` | what the service of a node does for them |
+//! | `random` | worlds from a seed |
+//! | `script` (feature) | worlds as text |
+
+mod random;
+#[cfg(feature = "script")]
+mod script;
+mod server;
+mod service;
+
+pub use random::{DatabaseTally, run_with_database};
+#[cfg(feature = "script")]
+pub use script::DatabaseScript;
+
+use super::World;
+use super::first::{database, node_name};
+use crate::clock::Clock;
+use quorum_core::arbitration::Mode;
+use quorum_core::change::{NewResource, Setting, Verb};
+use quorum_core::copies::Phase;
+use quorum_core::level::Level;
+use quorum_core::resource::{News, Unit};
+use quorum_core::times::{ClusterTimes, Profile};
+use quorum_core::views::Group;
+use server::{Run, Server, Worker};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const GROUP: &str = "db";
+const RESOURCE: &str = "data";
+const TICK: Duration = Duration::from_millis(20);
+/// The monitors take this long for an order, which is the time that an orderly stop has.
+const ORDERS_TAKE: Duration = Duration::from_millis(200);
+
+/// A cluster of three nodes, and the servers of those that keep a copy.
+struct Databases {
+    world: World,
+    servers: BTreeMap<u8, Server>,
+    acknowledged: BTreeSet<u64>,
+    /// Numbers writes, starts and workers.
+    counter: u64,
+    /// In how many of a thousand ticks a service, a worker or a connection does nothing.
+    lazy: u64,
+    tally: DatabaseTally,
+    /// What the stewards have decided.
+    lines: Vec<String>,
+}
+
+impl Databases {
+    fn new(copies: u8, mut settings: Vec<Setting>, seed: u64) -> Self {
+        let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
+        let log = database(3, &[], Level::NEWEST);
+        let mut world = World::with_log(Mode::Persistent, times, &[Clock::default(); 3], log, seed);
+        (world.keeps_writes, world.people.keeps_answers) = (true, true);
+        (1..=3).for_each(|number| world.start_again(number));
+        world.run(Duration::from_secs(4));
+        let only = Vec::from_iter((1..=copies).map(node_name)).join(",");
+        let own = [("only", &*only), ("prefer", "a"), ("moves_max", "60")];
+        settings.extend(own.map(|(name, value)| Setting::new(name, value)));
+        world.ask_anywhere(Verb::CreateGroup {
+            group: GROUP.into(),
+            settings,
+            resources: vec![NewResource {
+                name: RESOURCE.into(),
+                kind: "postgresql".into(),
+                settings: Vec::new(),
+            }],
+        });
+        let servers = (1..=copies).map(|number| (number, Server::default()));
+        Self {
+            world,
+            servers: servers.collect(),
+            acknowledged: BTreeSet::new(),
+            counter: 1,
+            lazy: 0,
+            tally: DatabaseTally::default(),
+            lines: Vec::new(),
+        }
+    }
+
+    fn server(&mut self, number: u8) -> &mut Server {
+        self.servers.get_mut(&number).expect("it keeps a copy")
+    }
+
+    fn numbers(&self) -> Vec<u8> {
+        self.servers.keys().copied().collect()
+    }
+
+    fn group(&self) -> Option<&Group> {
+        self.world.truth.database.views().groups.get(GROUP)
+    }
+
+    const fn count(&mut self) -> u64 {
+        self.counter += 1;
+        self.counter
+    }
+
+    fn note(&mut self, number: u8, text: &str) {
+        let line = format!("{} {text}", node_name(number));
+        if self.lines.last() != Some(&line) {
+            self.lines.push(line);
+        }
+    }
+
+    fn is_busy(&mut self) -> bool {
+        !self.world.rng.chance(self.lazy)
+    }
+
+    fn run(&mut self, span: Duration) {
+        let end = self.world.now + span;
+        while self.world.now < end && !self.world.is_broken() {
+            for number in self.numbers() {
+                self.world.host(number).monitors.takes = Some(ORDERS_TAKE);
+            }
+            self.world.run(TICK);
+            for number in self.numbers() {
+                self.follow_monitor(number);
+            }
+            for number in self.numbers() {
+                for act in [Self::work, Self::serve, Self::stream] {
+                    if self.is_busy() {
+                        act(self, number);
+                    }
+                }
+                self.acknowledge(number);
+            }
+        }
+    }
+
+    /// The worker is there as long as the monitor has its unit, and its primary ends with it.
+    fn follow_monitor(&mut self, number: u8) {
+        let monitors = &self.world.hosts[&number].monitors;
+        let (boot, found) = (monitors.boot, monitors.found());
+        let found = found.into_iter().next();
+        let id = self.count();
+        let server = self.server(number);
+        if std::mem::replace(&mut server.boot, boot) != boot {
+            (server.worker, server.run) = (None, Run::Off);
+        }
+        let unit = found.as_ref().map(|found| &found.unit);
+        if server.worker.as_ref().map(|worker| &worker.unit) != unit {
+            server.end_primary();
+            server.worker = unit.map(|unit| Worker::new(unit.clone(), id));
+        }
+        server.is_frozen = found.is_some_and(|found| found.frozen);
+    }
+
+    /// The resource fails on this node.
+    fn fail(&mut self, number: u8, why: &str) {
+        let server = self.server(number);
+        server.end_primary();
+        let Some(unit) = server.worker.take().map(|worker| worker.unit) else {
+            return;
+        };
+        self.note(number, &format!("fails: {why}"));
+        self.tally.failed_starts += 1;
+        self.report_failure(number, unit, why);
+    }
+
+    fn report_failure(&mut self, number: u8, unit: Unit, why: &str) {
+        self.world.host(number).monitors.forget(&unit);
+        self.world
+            .monitors_say(number, [News::Failed(unit, why.into())]);
+    }
+
+    /// The worker does what the service has allowed, and stops when its group is released.
+    fn work(&mut self, number: u8) {
+        let host = &self.world.hosts[&number];
+        let group = host
+            .node
+            .as_ref()
+            .and_then(|node| node.views().groups.get(GROUP));
+        let is_released = group.is_some_and(|one| one.assignment.iter().any(|one| one.released));
+        let write = self.count();
+        let server = self.servers.get_mut(&number).expect("it keeps a copy");
+        let Some(worker) = server.worker.as_mut().filter(|_| !server.is_frozen) else {
+            return;
+        };
+        match (worker.phase, worker.start) {
+            (Phase::Starting, _) if server.fails_in == Some(Phase::Starting) => {
+                self.fail(number, "its server cannot run");
+            }
+            (Phase::Starting, Some(name)) => {
+                (worker.phase, worker.since) = (Phase::Closed, None);
+                server.run = Run::Primary(name);
+                server.disk.log.push(write);
+                server.awaited_from = server.disk.log.len();
+            }
+            (Phase::Steady, Some(_)) if is_released && server.run != Run::Off => {
+                (worker.phase, worker.since) = (Phase::Stopped, None);
+                server.disk.log.push(write);
+                for standby in self.numbers() {
+                    self.stream(standby);
+                }
+                self.server(number).end_primary();
+            }
+            _ => {}
+        }
+    }
+
+    /// The primary that this standby receives from.
+    fn source(&self, standby: u8) -> Option<u8> {
+        let own = &self.servers[&standby];
+        let Run::Standby(Some((number, name, _))) = own.run else {
+            return None;
+        };
+        let primary = &self.servers[&number];
+        let is_cut = own.is_cut || primary.is_cut || primary.is_frozen;
+        (primary.run == Run::Primary(name) && !is_cut).then_some(number)
+    }
+
+    fn stream(&mut self, standby: u8) {
+        let Some(primary) = self.source(standby) else {
+            return;
+        };
+        let from = self.servers[&standby].disk.log.len();
+        let new = self.servers[&primary].disk.log.get(from..);
+        let new = new.unwrap_or_default().to_vec();
+        let server = self.server(standby);
+        if !server.is_slow {
+            server.disk.log.extend(new);
+        }
+    }
+
+    /// A client writes to this node. Returns the number of the write, if the node takes it.
+    fn write(&mut self, number: u8) -> Option<u64> {
+        let write = self.count();
+        let server = self.server(number);
+        (server.is_open() && !server.is_frozen).then(|| {
+            server.disk.log.push(write);
+            server.pending.push((write, server.disk.log.len()));
+            write
+        })
+    }
+
+    fn acknowledge(&mut self, number: u8) {
+        let server = &self.servers[&number];
+        if server.pending.is_empty() || server.is_frozen {
+            return;
+        }
+        let modes = self.group().map(|one| one.replication.clone());
+        let modes = modes.unwrap_or_default();
+        let is_strict = modes.is_strict && server.awaited.is_empty();
+        let counts = |other: &u8| match is_strict {
+            true => !modes.is_asynchronous(&node_name(*other)),
+            false => server.awaited.contains(&node_name(*other)),
+        };
+        let needed = server.acks.unwrap_or(server.awaited.len());
+        let is_confirmed = |(_, position): &(u64, usize)| {
+            let connected = self
+                .servers
+                .keys()
+                .filter(|one| self.source(**one) == Some(number));
+            let has_it = |one: &&u8| self.servers[one].disk.log.len() >= *position;
+            connected.filter(has_it).copied().filter(counts).count() >= needed.max(is_strict.into())
+        };
+        let (done, pending): (Vec<_>, Vec<_>) =
+            server.pending.iter().partition(|one| is_confirmed(one));
+        self.server(number).pending = pending;
+        if !done.is_empty() {
+            self.check(number);
+            self.acknowledged
+                .extend(done.iter().map(|(write, _)| write));
+        }
+    }
+
+    fn has_everything(&self, number: u8) -> bool {
+        let log = BTreeSet::from_iter(self.servers[&number].disk.log.iter().copied());
+        log.is_superset(&self.acknowledged)
+    }
+
+    /// The acknowledged writes that this copy lacks are gone. Returns how many.
+    fn give_up_writes(&mut self, number: u8) -> u64 {
+        let (log, before) = (&self.servers[&number].disk.log, self.acknowledged.len());
+        self.acknowledged.retain(|write| log.contains(write));
+        (before - self.acknowledged.len()) as u64
+    }
+
+    fn check(&mut self, number: u8) {
+        let server = &self.servers[&number];
+        let record = self.group().and_then(|group| group.copies.as_ref());
+        let is_given_up = record.is_some_and(|record| record.accepted != server.history);
+        if is_given_up || self.has_everything(number) {
+            return;
+        }
+        let heard = server
+            .worker
+            .iter()
+            .flat_map(|worker| worker.heard.iter().flatten());
+        let mut heard = self
+            .servers
+            .keys()
+            .filter(|other| heard.clone().any(|name| *name == node_name(**other)));
+        if server.disk.is_rolled_back && !heard.any(|other| self.has_everything(*other)) {
+            self.tally.unseen += self.give_up_writes(number);
+            return self.note(number, "runs without writes, and nothing could show that");
+        }
+        let text = format!("{} runs without an acknowledged write", node_name(number));
+        self.world.checkers.blame(self.world.now, text);
+    }
+
+    /// Whether the group is open, and every copy that can be current is.
+    fn is_well(&self) -> bool {
+        let record = self
+            .group()
+            .and_then(|group| Some((group, group.copies.as_ref()?)));
+        record.is_some_and(|(group, record)| {
+            let is_fine =
+                |name: String| record.names(&name) || group.replication.is_asynchronous(&name);
+            let is_open = |(number, one): (&u8, &Server)| {
+                one.is_open() && group.node() == Some(&node_name(*number))
+            };
+            self.servers.iter().any(is_open)
+                && self.numbers().into_iter().map(node_name).all(is_fine)
+        })
+    }
+
+    /// Where the group is open, and its record.
+    fn summary(&self) -> String {
+        let open = self.servers.iter().find(|(_, server)| server.is_open());
+        let open = open.map_or("nowhere".into(), |(number, _)| {
+            format!("on {}", node_name(*number))
+        });
+        let record = self.group().and_then(|group| group.copies.as_ref());
+        let current = record.map(|one| one.current.join(",")).unwrap_or_default();
+        format!("{GROUP} is open {open}; current: {{{current}}}")
+    }
+}

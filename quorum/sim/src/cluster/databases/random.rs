@@ -1,0 +1,213 @@
+//! Worlds from a seed: faults of the cluster, of the servers and of the administrator, then
+//! healing.
+
+use super::server::{Disk, Run};
+use super::{Databases, GROUP};
+use crate::cluster::first::node_name;
+use crate::cluster::plan::mend;
+use crate::rng::Rng;
+use quorum_core::change::{Setting, Verb};
+use quorum_core::copies::Phase;
+use quorum_core::views::Group;
+use std::time::Duration;
+
+const FAULTS: u32 = 25;
+
+/// What has happened in a world with a database.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct DatabaseTally {
+    /// The writes that were acknowledged and are still there.
+    pub writes: u64,
+    /// The primaries that have opened.
+    pub openings: u64,
+    /// The starts and primaries that have failed.
+    pub failed_starts: u64,
+    /// The copies that were put back to an earlier state.
+    pub rollbacks: u64,
+    /// The owners that the cluster has had.
+    pub owners: u64,
+    /// The acknowledged writes that an operator has given up.
+    pub discarded: u64,
+    /// Those that were lost by a rollback that nothing could show.
+    pub unseen: u64,
+}
+
+/// Plays the world of this seed.
+///
+/// # Errors
+/// The property that was broken, and the last decisions before that.
+pub fn run_with_database(seed: u64) -> Result<DatabaseTally, String> {
+    let mut rng = Rng(seed);
+    let modes = [
+        None,
+        None,
+        Some(("acks", "1")),
+        Some(("strict", "yes")),
+        Some(("async", "c")),
+    ];
+    let (mode, copies) = match seed % 7 {
+        rest @ 0..5 => (modes[usize::try_from(rest).unwrap_or(0)], 3),
+        _ => (None, 2),
+    };
+    let settings = mode.map(|(name, value)| Setting::new(name, value));
+    let mut all = Databases::new(copies, Vec::from_iter(settings), seed);
+    all.run(Duration::from_secs(3));
+    for server in all.servers.values_mut() {
+        server.saved = Some(server.disk.clone());
+    }
+    all.lazy = rng.below(700);
+    // Under a quorum a single rolled-back standby can be the only one that had a write.
+    let rolls_back = mode != Some(("acks", "1")) && rng.chance(600);
+    for _ in 0..FAULTS {
+        all.strike(&mut rng, rolls_back);
+        let longest = if rng.chance(500) { 8 } else { 80 };
+        for _ in 0..rng.below(longest) {
+            for number in all.numbers() {
+                all.write(number);
+            }
+            all.run(Duration::from_millis(100));
+        }
+        if rng.chance(400) {
+            all.mend();
+            all.run(Duration::from_millis(rng.below(6000)));
+        }
+    }
+    all.heal();
+    let broken = all.world.checkers.violations.first();
+    let broken = broken.map(|why| format!("{why:?}"));
+    if let Some(why) = broken.or_else(|| (!all.is_well()).then(|| all.summary())) {
+        let last = all.lines[all.lines.len().saturating_sub(60)..].join("\n");
+        return Err(format!("{last}\nseed {seed}: {why}"));
+    }
+    all.tally.writes = all.acknowledged.len() as u64;
+    all.tally.owners = all.world.truth.database.position().epoch.0;
+    Ok(all.tally)
+}
+
+impl Databases {
+    /// The server on this node ends, whatever it is.
+    pub(super) fn crash(&mut self, number: u8) {
+        if matches!(self.servers[&number].run, Run::Primary(_)) {
+            self.fail(number, "its server has crashed");
+        }
+        let server = self.server(number);
+        (server.run, server.is_vouched) = (Run::Off, false);
+    }
+
+    /// Somebody puts other data in the place of this copy, after ending its server.
+    pub(super) fn replace(&mut self, number: u8, disk: Disk) {
+        self.crash(number);
+        if self.servers[&number]
+            .worker
+            .iter()
+            .any(|one| one.phase == Phase::Starting)
+        {
+            self.fail(number, "its server has crashed");
+        }
+        self.tally.rollbacks += 1;
+        self.server(number).disk = Disk {
+            is_rolled_back: true,
+            ..disk
+        };
+    }
+
+    fn strike(&mut self, rng: &mut Rng, rolls_back: bool) {
+        let mut pick = |count: usize| u8::try_from(1 + rng.below(count as u64)).unwrap_or(1);
+        let (host, number) = (pick(3), pick(self.servers.len()));
+        let (group, node) = (GROUP.to_owned(), node_name(number));
+        let (lease, owner) = (self.world.times.lease, self.world.owner());
+        let has_it = |one: &u8| self.group().and_then(Group::node) == Some(&node_name(*one));
+        let holder = (1..=3).find(has_it).unwrap_or(number);
+        let what = rng.below(22);
+        self.note(number, &format!("(fault {what}, host {host})"));
+        match what {
+            0 => self.world.kill(host),
+            1 => self.world.kill(holder),
+            2 => self.world.kill(owner.unwrap_or(host)),
+            3 => self.world.end(host),
+            4 => self.world.stall(owner.unwrap_or(host), lease * 2),
+            5 => self.world.cut_between(host, host % 3 + 1),
+            6 => self.server(number).is_cut = true,
+            7 => self.crash(number),
+            8 => self.crash(holder),
+            9 => self.server(number).fails_in = Some(Phase::Starting),
+            10 | 11 => self.server(number).fails_in = Some(Phase::Closed),
+            12 => self.server(number).is_slow = true,
+            13 | 14 => drop(self.world.ask_anywhere(Verb::MoveGroup {
+                group,
+                to: Some(node),
+            })),
+            15 => drop(self.world.ask_anywhere(Verb::RestartGroup { group })),
+            16 if rolls_back => drop(self.world.ask_anywhere(Verb::StopGroup { group })),
+            17..20 if rolls_back => {
+                let server = self.server(number);
+                match server.saved.replace(server.disk.clone()) {
+                    Some(saved) if rng.chance(700) => self.replace(number, saved),
+                    Some(_) | None => {}
+                }
+            }
+            20 if rolls_back => {
+                self.world.ask_anywhere(Verb::StopGroup { group });
+                self.run(Duration::from_secs(1));
+                self.world.ask_anywhere(restore(node));
+            }
+            _ => self.mend(),
+        }
+    }
+
+    fn mend(&mut self) {
+        self.world.mend_network();
+        for number in 1..=3 {
+            if self.world.hosts[&number].node.is_none() {
+                self.world.start_again(number);
+            }
+        }
+        for server in self.servers.values_mut() {
+            (server.is_cut, server.is_slow, server.fails_in) = (false, false, None);
+        }
+        let group = GROUP.to_owned();
+        self.world.ask_anywhere(Verb::StartGroup { group });
+    }
+
+    fn until_well(&mut self) -> bool {
+        for round in 0..240 {
+            if round % 80 == 0 {
+                self.mend();
+            }
+            self.run(Duration::from_secs(1));
+            if self.is_well() || self.world.is_broken() {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Everything is mended. Only a world in which copies were rolled back may need an operator.
+    fn heal(&mut self) {
+        self.lazy = 0;
+        mend(&mut self.world);
+        if self.until_well() || self.tally.rollbacks == 0 {
+            return;
+        }
+        let longest = self
+            .servers
+            .iter()
+            .max_by_key(|(_, one)| one.disk.log.len());
+        let node = node_name(longest.map_or(1, |(number, _)| *number));
+        let group = GROUP.to_owned();
+        self.world.ask_anywhere(Verb::StopGroup { group });
+        self.run(Duration::from_secs(5));
+        self.world.ask_anywhere(restore(node));
+        self.until_well();
+    }
+}
+
+fn restore(node: String) -> Verb {
+    Verb::RestoreGroup {
+        group: GROUP.into(),
+        node,
+        yes: true,
+        at_ms: 0,
+    }
+}

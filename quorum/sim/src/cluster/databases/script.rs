@@ -1,0 +1,141 @@
+//! The scripts under `testscripts/databases`.
+//!
+//! ```text
+//! copies N [KEY=VALUE…]     db is open on a, with N copies and these settings
+//! run [SECONDS]             time passes; prints what the stewards decide, and the result
+//! write N                   a client writes there
+//! off N… | on N…            its power
+//! crash N                   its server ends
+//! by-hand N                 somebody restarts its primary by hand, and a client writes to that
+//! fails N start|open|never  when its starts fail: before the server runs, or after their entry
+//! slow N                    its standby stays connected, and stores nothing
+//! save N | put-back N [M]   a snapshot of its data; N gets its own, or that of M
+//! other N                   it gets another database
+//! qctl NOUN VERB …          an operator's command
+//! ```
+
+use super::Databases;
+use super::server::Disk;
+use crate::cluster::first::node_name;
+use crate::typed::{Words, verb};
+use goldenscript::{Command, Context};
+use quorum_core::copies::Phase;
+use quorum_core::node::Answer;
+use std::error::Error;
+use std::time::Duration;
+
+const MOMENT: Duration = Duration::from_millis(100);
+
+/// Plays one script.
+#[derive(Default)]
+pub struct DatabaseScript(Option<Databases>);
+
+impl goldenscript::Runner for DatabaseScript {
+    type Command = Command;
+
+    fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
+        let words = Words::of(command);
+        if command.name == "copies" {
+            let all = Databases::new(words.at(0)?.parse()?, words.settings.clone(), 1);
+            let all = self.0.insert(all);
+            all.run(Duration::from_secs(3));
+            all.lines.clear();
+            return Ok(String::new());
+        }
+        let all = self.0.as_mut().ok_or("a script begins with `copies`")?;
+        let line = play(all, &command.name, &words)?;
+        if let Some(broken) = all.world.checkers.violations.first() {
+            return Err(format!("{broken:?}").into());
+        }
+        let lines = line.map(|line| all.lines.drain(..).chain([line]));
+        Ok(lines
+            .into_iter()
+            .flatten()
+            .map(|line| line + "\n")
+            .collect())
+    }
+}
+
+fn play(
+    all: &mut Databases,
+    command: &str,
+    words: &Words,
+) -> Result<Option<String>, Box<dyn Error>> {
+    let number = |name: &str| {
+        (1..=3)
+            .find(|one| node_name(*one) == name)
+            .ok_or("no such node")
+    };
+    let node = || Ok::<u8, Box<dyn Error>>(number(words.at(0)?)?);
+    let name = words.at(0).unwrap_or_default();
+    match command {
+        "run" => {
+            all.run(Duration::from_secs(words.at(0).unwrap_or("10").parse()?));
+            return Ok(Some(all.summary()));
+        }
+        "write" => {
+            let write = all.write(node()?);
+            all.run(MOMENT);
+            return Ok(Some(match write {
+                None => format!("{name} takes no writes"),
+                Some(write) if all.acknowledged.contains(&write) => {
+                    format!("{name} acknowledges a write")
+                }
+                Some(_) => format!("{name} holds a write"),
+            }));
+        }
+        "by-hand" => {
+            all.crash(node()?);
+            let waits = !all.server(node()?).awaited.is_empty();
+            let what = if waits { "holds" } else { "acknowledges" };
+            return Ok(Some(format!(
+                "a server that was started by hand on {name} {what} a write"
+            )));
+        }
+        "qctl" => {
+            let ticket = all.world.ask_anywhere(verb(words)?);
+            all.run(MOMENT);
+            let answer = ticket.and_then(|ticket| all.world.people.answers.get(&ticket));
+            if let Some(Answer::Refused { refusal, .. }) = answer {
+                return Ok(Some(format!("refused: {}", refusal.text)));
+            }
+        }
+        "off" | "on" => {
+            for name in &words.plain {
+                match command {
+                    "off" => all.world.kill(number(name)?),
+                    _ => all.world.start_again(number(name)?),
+                }
+            }
+        }
+        "crash" => all.crash(node()?),
+        "slow" => all.server(node()?).is_slow = true,
+        "fails" => {
+            let phases = [("start", Phase::Starting), ("open", Phase::Closed)];
+            let phase = phases
+                .into_iter()
+                .find(|(word, _)| words.at(1).is_ok_and(|at| at == *word));
+            all.server(node()?).fails_in = phase.map(|(_, phase)| phase);
+        }
+        "save" => {
+            let server = all.server(node()?);
+            server.saved = Some(server.disk.clone());
+        }
+        "put-back" => {
+            let saved = all
+                .server(number(words.at(1).unwrap_or(name))?)
+                .saved
+                .clone();
+            all.replace(node()?, saved.ok_or("nothing was saved")?);
+        }
+        "other" => {
+            let disk = Disk {
+                identity: Some(0),
+                ..all.server(node()?).disk.clone()
+            };
+            all.replace(node()?, disk);
+        }
+        other => return Err(format!("unknown command {other}").into()),
+    }
+    Ok(None)
+}

@@ -1,0 +1,366 @@
+//! What the service of a node does for its copy: it inspects, reports, and carries out the
+//! steward's actions.
+
+use super::server::{Disk, Run};
+use super::{Databases, GROUP, RESOURCE};
+use crate::cluster::first::node_name;
+use quorum_core::Instant;
+use quorum_core::copies::{
+    Action, Data, Duty, Inspection, Lineage, Link, Look, Others, Phase, Question, Role, Steward,
+};
+use quorum_core::ids::Position;
+use quorum_core::node::Answer;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+const MARK_EVERY: Duration = Duration::from_secs(20);
+
+/// What a service forgets when it ends.
+#[derive(Default, Debug)]
+pub(super) struct Service {
+    life: u64,
+    steward: Steward,
+    asked: Option<(u64, Question, Instant)>,
+    recorded_at: Instant,
+    report: Report,
+    /// The last report that has arrived from each other node.
+    heard: BTreeMap<u8, Report>,
+}
+
+/// A question of a start or a stop: its assignment, its worker, and whether that stops.
+type Asked = (Position, u64, bool);
+
+#[derive(Clone, Default, Debug)]
+struct Report {
+    /// Of a primary: its assignment, whether it is open, and its history.
+    leads: Option<(Position, bool, Lineage)>,
+    asks: Option<Asked>,
+    answers: Option<(Asked, Option<Lineage>)>,
+}
+
+fn set(names: &BTreeSet<String>) -> String {
+    format!(
+        "{{{}}}",
+        Vec::from_iter(names.iter().map(String::as_str)).join(",")
+    )
+}
+
+impl Databases {
+    pub(super) fn serve(&mut self, number: u8) {
+        let (host, now) = (&self.world.hosts[&number], self.world.now);
+        let (life, is_awake) = (host.life, host.is_awake());
+        let service = &mut self.server(number).service;
+        if service.life != life {
+            *service = Service {
+                life,
+                ..Service::default()
+            };
+        }
+        let Some(mut duty) = self.duty(number).filter(|_| is_awake) else {
+            return;
+        };
+        for other in self.numbers() {
+            if other != number && self.world.link(number, other).up && self.is_busy() {
+                let report = self.servers[&other].service.report.clone();
+                self.server(number).service.heard.insert(other, report);
+            }
+        }
+        let service = &mut self
+            .servers
+            .get_mut(&number)
+            .expect("it keeps a copy")
+            .service;
+        duty.is_mark_due = now >= service.recorded_at + MARK_EVERY;
+        let mut allowed = Vec::new();
+        if let Some((ticket, question, since)) = service.asked.take() {
+            match self.world.people.answers.get(&ticket) {
+                Some(Answer::Done { position, .. }) => {
+                    allowed = service.steward.recorded(&question, Some(*position));
+                    service.recorded_at = now;
+                }
+                Some(_) => drop(service.steward.recorded(&question, None)),
+                None if now > since + ANSWER_MAX => service.steward.give_up(),
+                None => service.asked = Some((ticket, question, since)),
+            }
+        }
+        for action in allowed {
+            self.carry_out(number, &duty, action);
+        }
+        let copy = self.inspect(number, &duty);
+        if let Some(action) = self.server(number).service.steward.decide(&duty, &[copy]) {
+            self.carry_out(number, &duty, action);
+        } else if duty.is_fresh && duty.assignment.is_none() {
+            self.server(number).run = Run::Off;
+        }
+    }
+
+    fn duty(&self, number: u8) -> Option<Duty> {
+        let node = self.world.hosts[&number].node.as_ref()?;
+        let (views, server) = (node.views(), &self.servers[&number]);
+        let group = views.groups.get(GROUP)?;
+        let heard = node
+            .others()
+            .filter(|other| other.heard)
+            .map(|other| other.node.0);
+        let heard = heard
+            .filter(|other| self.servers.contains_key(other))
+            .map(node_name);
+        let mut duty = Duty::default();
+        (duty.me, duty.group) = (node_name(number), GROUP.into());
+        (duty.assignment, duty.record) = (group.assignment.clone(), group.copies.clone());
+        duty.is_forced = duty.record.iter().any(|one| one.accepted != server.history);
+        duty.is_fresh = node.lease().acts(self.world.shows(number));
+        duty.present = heard
+            .filter(|name| !group.replication.is_asynchronous(name))
+            .collect();
+        duty.answering.clone_from(&duty.present);
+        (duty.keeps_marks, duty.acks) = (true, group.replication.acks);
+        duty.others = Others::Empty;
+        Some(duty)
+    }
+
+    /// The node that has the group, and what it has reported under that assignment.
+    fn holder(&self, number: u8, duty: &Duty) -> Option<(u8, Report)> {
+        let assignment = duty.assignment.as_ref()?;
+        let mut heard = self.servers[&number].service.heard.iter();
+        let (holder, report) = heard.find(|(other, _)| node_name(**other) == assignment.node)?;
+        let mut report = report.clone();
+        report.leads.take_if(|(at, ..)| *at != assignment.at);
+        report.asks.take_if(|(at, ..)| *at != assignment.at);
+        Some((*holder, report))
+    }
+
+    fn links(&self, number: u8) -> BTreeMap<String, (Link, u64)> {
+        let own = &self.servers[&number];
+        let others = self.servers.iter().filter(|(other, _)| **other != number);
+        let link = |(other, server): (&u8, &super::Server)| {
+            let (name, has) = (node_name(*other), server.disk.log.len());
+            let link = match (
+                own.awaited.contains(&name),
+                self.source(*other) == Some(number),
+            ) {
+                (true, false) => Link::Lost,
+                (true, true) if has >= own.awaited_from => Link::Current,
+                (true, true) => Link::Awaited,
+                (false, true) => Link::Ready,
+                (false, false) => Link::Apart,
+            };
+            (name, (link, has as u64))
+        };
+        let is_primary = matches!(own.run, Run::Primary(_));
+        others.filter(|_| is_primary).map(link).collect()
+    }
+
+    fn inspect(&mut self, number: u8, duty: &Duty) -> Inspection {
+        let (now, links) = (self.world.now, self.links(number));
+        let holder = self
+            .holder(number, duty)
+            .map(|(_, report)| report)
+            .unwrap_or_default();
+        let is_streaming = self.source(number).is_some();
+        let has_everything = self.has_everything(number);
+        let at = duty.assignment.as_ref().map(|one| one.at);
+        let is_named = duty.record.iter().any(|one| one.names(&duty.me));
+        let server = self.server(number);
+        let is_open = holder.leads.iter().any(|(_, is_open, _)| *is_open);
+        server.is_vouched &= server.run != Run::Off;
+        server.is_vouched |= is_streaming && is_named && is_open;
+        server.disk.is_rolled_back &= !(server.is_vouched && has_everything);
+        let start = holder.leads.as_ref().map(|(.., one)| one.mark(0).start);
+        let role = match server.run {
+            Run::Off | Run::Standby(None) => Role::Apart,
+            Run::Standby(Some((_, name, at))) => {
+                Role::Follows(Some(at).filter(|_| start.is_none_or(|start| start == name)))
+            }
+            Run::Primary(_) => Role::Primary,
+        };
+        let worker = server
+            .worker
+            .as_mut()
+            .filter(|one| Some(one.unit.assignment) == at);
+        let lineage = server.disk.lineage();
+        let look = Look {
+            data: if lineage.is_some() {
+                Data::Whole
+            } else {
+                Data::Empty
+            },
+            role,
+            wants_promotion: worker.as_ref().is_some_and(|one| one.start.is_none()),
+            links: links
+                .iter()
+                .map(|(name, (link, _))| (name.clone(), *link))
+                .collect(),
+        };
+        let mut copy = Inspection::new(RESOURCE, look);
+        (copy.starts_closed, copy.lineage) = (true, lineage);
+        (copy.is_vouched, copy.acks) = (server.is_vouched, server.acks);
+        let connected = links
+            .into_iter()
+            .filter(|(_, (link, _))| *link > Link::Apart);
+        copy.replayed = connected.map(|(name, (_, has))| (name, has)).collect();
+        let closed = holder.leads.filter(|_| !is_open);
+        copy.closed_primary = closed.map(|(.., lineage)| lineage);
+        let report = &mut server.service.report;
+        (report.asks, report.leads) = (None, None);
+        if let Some(worker) = worker {
+            copy.phase = worker.phase;
+            copy.waited = now.saturating_since(*worker.since.get_or_insert(now));
+            if copy.look.wants_promotion || copy.phase != Phase::Steady {
+                let named = duty
+                    .record
+                    .iter()
+                    .flat_map(|one| one.current.iter().cloned());
+                let heard = worker.heard.get_or_insert_with(|| named.collect());
+                heard.retain(|name| duty.present.contains(name));
+                let is_stopping = copy.phase == Phase::Stopped;
+                report.asks = Some((worker.unit.assignment, worker.id, is_stopping));
+            }
+            let leads = copy.lineage.clone().filter(|_| role == Role::Primary);
+            report.leads = leads.map(|lineage| (worker.unit.assignment, copy.is_open(), lineage));
+        } else if role == Role::Primary && !server.is_open() {
+            copy.phase = Phase::Starting;
+        }
+        let Service { report, heard, .. } = &mut server.service;
+        for (other, theirs) in heard {
+            let answer = theirs
+                .answers
+                .clone()
+                .filter(|(to, _)| Some(*to) == report.asks);
+            copy.answers
+                .extend(answer.map(|(_, lineage)| (node_name(*other), lineage)));
+        }
+        let is_new = |asked: &Asked| report.answers.as_ref().is_none_or(|(to, _)| to != asked);
+        let is_settled = role == Role::Apart || role == Role::Follows(at);
+        if let Some(asked) = holder.asks.filter(|asked| is_new(asked) && is_settled) {
+            report.answers = Some((asked, copy.lineage.clone()));
+        }
+        copy
+    }
+
+    fn carry_out(&mut self, number: u8, duty: &Duty, action: Action) {
+        let (name, record) = (self.count(), duty.record.as_ref());
+        let text = match action {
+            Action::Record(proposal) => {
+                let question = proposal.question.clone();
+                let current = BTreeSet::from_iter(question.current.iter().cloned());
+                let misses = proposal
+                    .quorum
+                    .as_ref()
+                    .map(|one| format!(", of which {} may lack a write", one.misses));
+                let verb = proposal.into_verb(GROUP.into(), self.world.wall().wall_ms);
+                let (ticket, now) = (self.world.ask_for(number, verb), self.world.now);
+                self.server(number).service.asked = ticket.map(|ticket| (ticket, question, now));
+                format!("asks for {}{}", set(&current), misses.unwrap_or_default())
+            }
+            Action::Create(_) => {
+                self.server(number).disk.identity = Some(name);
+                "creates the data".into()
+            }
+            Action::Follow(_) | Action::Continue(_) => {
+                return self.attach(number, duty, action == Action::Follow(0));
+            }
+            Action::Part(_) => {
+                let Run::Standby(source) = &mut self.server(number).run else {
+                    return;
+                };
+                *source = None;
+                "leaves its primary".into()
+            }
+            Action::WaitFor(_, nodes) => self.wait_for(number, nodes, None),
+            Action::WaitForAny(_, nodes, acks) => self.wait_for(number, nodes, Some(acks)),
+            Action::Promote(_, nodes) => {
+                let server = self.server(number);
+                let both = server.worker.as_mut().zip(server.disk.lineage());
+                let (worker, mut lineage) = both.expect("a whole copy wants it");
+                (worker.start, worker.phase) = (Some(name), Phase::Starting);
+                lineage.begin(name, record.and_then(|one| one.marks.get(RESOURCE)));
+                server.disk.starts = lineage.starts;
+                format!("starts closed, and {}", self.wait_for(number, nodes, None))
+            }
+            Action::Open(_) => return self.open(number, duty),
+            Action::Refuse(_, why) => return self.fail(number, &why),
+            Action::Finish(_) => {
+                let worker = self.server(number).worker.iter_mut();
+                worker.for_each(|worker| worker.phase = Phase::Steady);
+                "has stopped".into()
+            }
+            other => format!("does not know {other:?}"),
+        };
+        self.note(number, &text);
+    }
+
+    fn wait_for(&mut self, number: u8, nodes: BTreeSet<String>, acks: Option<usize>) -> String {
+        let server = self.server(number);
+        let any = acks
+            .map(|acks| format!("any {acks} of "))
+            .unwrap_or_default();
+        let text = format!("waits for {any}{}", set(&nodes));
+        if (&server.awaited, server.acks) != (&nodes, acks) {
+            server.awaited_from = server.disk.log.len();
+        }
+        let is_recorded = server.worker.iter().any(|one| one.phase == Phase::Closed);
+        (server.awaited, server.acks) = (nodes, acks);
+        if is_recorded && server.fails_in == Some(Phase::Closed) {
+            self.note(number, &text);
+            self.fail(number, "its server has ended before it opened");
+            return "is no primary any more".into();
+        }
+        text
+    }
+
+    fn open(&mut self, number: u8, duty: &Duty) {
+        self.note(number, "opens");
+        if duty.is_forced {
+            self.tally.discarded += self.give_up_writes(number);
+        }
+        let server = self.server(number);
+        server.history = duty.record.as_ref().and_then(|one| one.accepted);
+        server
+            .worker
+            .iter_mut()
+            .for_each(|worker| worker.phase = Phase::Steady);
+        self.tally.openings += 1;
+        self.check(number);
+        self.server(number).disk.is_rolled_back = false;
+    }
+
+    /// Follows the primary, if that is reached with the password that it has reported.
+    fn attach(&mut self, number: u8, duty: &Duty, may_give_up: bool) {
+        let holder = self.holder(number, duty);
+        let Some((source, (at, _, theirs))) =
+            holder.and_then(|(one, report)| Some((one, report.leads?)))
+        else {
+            return;
+        };
+        let (start, primary) = (theirs.mark(0).start, &self.servers[&source]);
+        let is_reached = primary.run == Run::Primary(start) && !primary.is_cut;
+        let copied = Disk {
+            is_rolled_back: false,
+            ..primary.disk.clone()
+        };
+        let server = self.server(number);
+        let own = server.disk.lineage();
+        let is_foreign = own
+            .as_ref()
+            .is_some_and(|own| own.identity != theirs.identity);
+        if server.fails_in == Some(Phase::Starting)
+            || may_give_up && (!is_reached || server.is_cut || is_foreign)
+        {
+            return;
+        }
+        let mut text = "continues";
+        if may_give_up {
+            text = "follows as it is";
+            if duty.is_forced || !own.is_some_and(|own| own.is_beginning_of(&theirs)) {
+                (server.disk, server.is_vouched) = (copied, false);
+                text = "is rewound or copied anew";
+            }
+            server.history = duty.record.as_ref().and_then(|one| one.accepted);
+        }
+        server.disk.starts = theirs.starts;
+        server.run = Run::Standby(Some((source, start, at)));
+        self.note(number, text);
+    }
+}
