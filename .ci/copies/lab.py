@@ -164,7 +164,7 @@ class Play:
 
     def rounds(self, plays, count):
         if chosen := os.environ.get("PLAYS"):
-            plays = [getattr(self, name) for name in chosen.split()]
+            plays = [getattr(self, name, None) or getattr(self.admin, name) for name in chosen.split()]
         status = self.until_well()
         for number in range(count):
             text = plays[number % len(plays)](status)
