@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.1 | |
 //! | 2 | 0.1.3 | nodes report their level and version |
-//! | 3 | 0.1.3 | the record of a replicated group has marks; restores, refills and modes of replication |
+//! | 3 | 0.1.3 | the record of a replicated group has marks; restores, refills and modes of replication; definitions of guests change without a restart |
 //!
 //! Invariants:
 //! * the cluster's level never falls;

@@ -18,6 +18,7 @@ pub mod change;
 pub mod copies;
 pub mod database;
 mod guards;
+pub mod guest;
 pub mod ids;
 mod instant;
 pub mod level;

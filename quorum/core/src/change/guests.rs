@@ -4,8 +4,10 @@ use super::code;
 use super::judge::{Judge, Judged, refuse};
 use super::moves::{of, send};
 use crate::database::Effect;
+use crate::guest::{LEVEL_THREE, NETWORK};
+use crate::level::Level;
 use crate::migration::{GUEST, Stage};
-use crate::views::{Edit, Group, Views};
+use crate::views::{Edit, Group, Views, key};
 
 impl Judge<'_> {
     /// Sends the group to another node. A guest that may be running is not released: the planner migrates it.
@@ -81,6 +83,9 @@ impl Judge<'_> {
                     if is_set && matches!(rest, ["kind"] | ["parameters", "name"]) {
                         self.check_guest(after, group, resource)?;
                     }
+                    if let (true, ["parameters", name]) = (is_set, rest) {
+                        self.check_parameter(after, group, resource, name)?;
+                    }
                 }
                 _ => {}
             }
@@ -123,6 +128,45 @@ impl Judge<'_> {
             }
         }
         Ok(())
+    }
+
+    fn check_parameter(
+        &self,
+        after: &Views,
+        group: &str,
+        resource: &str,
+        name: &str,
+    ) -> Judged<()> {
+        let guests = after.groups.get(group).into_iter().flat_map(Group::guests);
+        let mut guests = guests.filter(|_| LEVEL_THREE.contains(&name));
+        let Some(guest) = guests.find(|one| one.name == resource) else {
+            return Ok(());
+        };
+        let feature = format!("the parameter {name} of a guest");
+        after.cluster.require_level(Level::THREE, &feature)?;
+        let network = guest.parameters.get(name).filter(|_| name == NETWORK);
+        match network.filter(|network| !after.networks.contains_key(*network)) {
+            Some(network) => Err(self.missing("network", "networks", network)),
+            None => Ok(()),
+        }
+    }
+
+    /// The effects that put the guests which these effects create under the present rules for
+    /// storage.
+    pub(super) fn mark_new_guests(&self, effects: &[Effect]) -> Vec<Effect> {
+        let mut edit = self.edit();
+        // An older program would not reserve what these rules reserve.
+        let has_level = self.views().cluster.has_level(Level::THREE);
+        for effect in effects.iter().filter(|_| has_level) {
+            if let Effect::Set(set, kind) = effect
+                && kind.text() == Some(GUEST)
+                && let ["groups", group, "resources", name, "kind"] =
+                    set.names().collect::<Vec<_>>()[..]
+            {
+                edit.set(key(&["groups", group, "resources", name, "strict"]), true);
+            }
+        }
+        edit.into_effects()
     }
 
     fn all_know(&self, what: &str) -> Judged<()> {

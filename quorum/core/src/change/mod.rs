@@ -24,6 +24,7 @@ mod nodes;
 mod problems;
 mod renaming;
 mod resources;
+mod running_guest;
 mod verb;
 
 pub use configure::{Revision, configured, digest, is_configuration};
@@ -191,7 +192,10 @@ impl Change {
             return Ok(effects);
         }
         let after = newest.with(&effects);
-        judge.check_guests(&effects, after.views())?;
+        // A record is a fact, and must not wait for the end of a migration.
+        if !matches!(self.verb, Verb::RecordGuest { .. }) {
+            judge.check_guests(&effects, after.views())?;
+        }
         let mut scope = Scope::of(&effects, newest.views(), after.views());
         if let Verb::Configure { awaited, .. } = &self.verb {
             scope.awaited.extend(awaited.iter().cloned());
@@ -218,6 +222,13 @@ impl Change {
             }
         }
         effects.extend(judge.keep_records_true(&effects, after.views())?);
+        effects.extend(judge.mark_new_guests(&effects));
+        if !matches!(
+            self.verb,
+            Verb::RecordGuest { .. } | Verb::RedefineGuest { .. }
+        ) {
+            effects.extend(judge.force_restarts(after.views()));
+        }
         Ok(effects)
     }
 }

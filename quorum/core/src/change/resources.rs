@@ -94,7 +94,7 @@ impl Judge<'_> {
 
     /// With these effects the group is another one, and its failures say nothing of it. Those of a group that has failed for good
     /// stay until its node tries it again: it may still report the last one.
-    fn mended(&self, group: &Group, edit: Edit<'_>) -> Vec<Effect> {
+    pub(super) fn mended(&self, group: &Group, edit: Edit<'_>) -> Vec<Effect> {
         let mut effects = edit.into_effects();
         if effects.is_empty() {
             return effects;
@@ -218,7 +218,7 @@ impl Judge<'_> {
 }
 
 /// Settings of every resource by their fields, and the others as parameters of its type.
-fn write_settings(
+pub(super) fn write_settings(
     edit: &mut Edit<'_>,
     group: &str,
     name: &str,

@@ -444,6 +444,42 @@ pub enum Verb {
         files: Vec<u8>,
     },
 
+    /// Gives a guest another definition, and does not restart it.
+    #[n(110)]
+    RedefineGuest {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The resource.
+        #[n(1)]
+        resource: String,
+        /// The parameters that hold the definition.
+        #[n(2)]
+        settings: Vec<Setting>,
+    },
+    /// The running guest has changed, and its node records that.
+    #[n(111)]
+    RecordGuest {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The resource.
+        #[n(1)]
+        resource: String,
+        /// The assignment under which the guest runs.
+        #[n(2)]
+        assignment: Position,
+        /// The [`digest`](crate::guest::digest) of the parameters that `settings` were made from.
+        #[n(3)]
+        seen: String,
+        /// The parameters that change.
+        #[n(4)]
+        settings: Vec<Setting>,
+        /// What the running guest has now, in a form that only the resource type reads.
+        #[n(5)]
+        running: String,
+    },
+
     /// A network of the nodes was found, or is told.
     #[n(60)]
     AddNetwork {

@@ -22,6 +22,7 @@ mod choosing;
 mod disk_set;
 mod finding;
 mod following;
+mod foreign;
 mod guards;
 mod levels;
 mod local_copy;
@@ -305,6 +306,7 @@ impl Node {
             Message::Parcel(parcel) => self.parcel(now, from, parcel),
             Message::State(state) => self.states.take(now.at, from, state),
             Message::States(states) => {
+                self.states.has_others = true;
                 for (node, state) in states.into_iter().filter(|(node, _)| *node != self.me) {
                     self.states.take(now.at, node, state);
                 }
@@ -504,6 +506,7 @@ impl Node {
             self.read_copy(now);
             self.look_at_trust(now);
             self.check_start_order(now);
+            self.bar_guests(now);
             self.pass_lease(now);
             self.drain_runner(now);
             self.begin_epoch(now);

@@ -70,7 +70,7 @@ pub(super) fn spec(resource: &Resource) -> Spec {
     };
     Spec {
         kind: resource.kind.clone(),
-        parameters: resource.parameters.clone(),
+        parameters: resource.given(),
         needs: resource.needs.clone(),
         restart: Restart {
             times,

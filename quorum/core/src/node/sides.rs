@@ -2,9 +2,10 @@
 
 use super::named::spec;
 use crate::SharedMap;
+use crate::guest::NETWORK;
 use crate::migration::{self, GUEST, Stage, Step, StepSeen, Verdict};
 use crate::resource::{Assigned, Checks, Report, Restart, Spec, State};
-use crate::views::{Group, Node, Views};
+use crate::views::{Group, Node, Resource, Views};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -38,13 +39,11 @@ pub(super) fn of(views: &Views, name: &str, own: &Node) -> [(String, Option<Assi
 
 fn side(views: &Views, group: &Group, steps: &[Step]) -> Option<Assigned> {
     let (open, guest) = (group.migration.as_ref()?, group.live_guest()?);
-    let mut parameters = guest.parameters.clone();
+    let mut parameters = guest.given();
     let mut put = |name: &str, value| parameters.insert(name.to_owned(), value);
     // The parameters of the target must stay as they are at the switch: a change would restart its step, and end the copy.
     if steps != [Step::Receive] {
-        let address = views.nodes.get(&open.to).and_then(|node| node.ips().next());
-        let address = address.map_or_else(|| open.to.clone(), |ip| ip.to_string());
-        put(migration::ADDRESS, address);
+        put(migration::ADDRESS, address(views, guest, &open.to));
         put(migration::TARGET, open.to.clone());
         put(
             migration::ASSIGNMENT,
@@ -72,6 +71,20 @@ fn side(views: &Views, group: &Group, steps: &[Step]) -> Option<Assigned> {
         held: false,
         resources,
     })
+}
+
+/// The address to which the guest is copied. It is empty if the target has none in the chosen
+/// network.
+fn address(views: &Views, guest: &Resource, to: &str) -> String {
+    let mut all = views.nodes.get(to).into_iter().flat_map(Node::ips);
+    let Some(network) = guest.parameters.get(NETWORK) else {
+        return all
+            .next()
+            .map_or_else(|| to.to_owned(), |ip| ip.to_string());
+    };
+    let network = views.networks.get(network);
+    let found = all.find(|ip| network.is_some_and(|network| network.prefix.has(*ip)));
+    found.map(|ip| ip.to_string()).unwrap_or_default()
 }
 
 /// What a migration changes in the group itself, on the node that is named for it.

@@ -1,5 +1,6 @@
 //! What nodes report of themselves. None of it is ever logged; a new owner gathers it anew.
 
+use crate::guest::Notice;
 use crate::ids::{Life, NodeNumber, Position};
 use crate::membership::{self, Membership, Role};
 use crate::placement::{FailureSeen, GroupSeen, NodeSeen, Seen};
@@ -59,6 +60,10 @@ pub(super) struct States {
     online: BTreeMap<NodeNumber, SharedMap<String, (Position, Instant)>>,
     /// Something has changed since it was last passed on.
     pub(super) changed: bool,
+    /// An owner has passed on the states of the other nodes.
+    pub(super) has_others: bool,
+    /// The nodes that report a guest which the cluster has not started, each with its group.
+    pub(super) foreign: BTreeSet<(NodeNumber, String)>,
 }
 
 impl States {
@@ -73,6 +78,13 @@ impl States {
         let online = self.online.entry(node).or_default();
         for group in state.groups.changed_since(known) {
             let report = state.groups.get(group);
+            if let Some(group) = Notice::Foreign.group_of(group) {
+                let entry = (node, group.to_owned());
+                match report {
+                    Some(_) => self.foreign.insert(entry),
+                    None => self.foreign.remove(&entry),
+                };
+            }
             match report.filter(|report| report.stage == GroupStage::Online) {
                 Some(Report { assignment, .. }) => {
                     let known = online.get(group);
@@ -213,6 +225,17 @@ pub(super) fn seen<'a>(
             let online_for = states.online_for(now, *number, group);
             let group = seen.groups.entry(group.clone()).or_default();
             take_report(group, name, report, online_for);
+        }
+    }
+    // Such a guest outlives the service of its node, so the last report counts until the node is
+    // known to be lost. Only the owner knows that.
+    for (number, group) in &states.foreign {
+        let (key, name) = (Notice::Foreign.key(group), names.get(number));
+        let report = states.all.get(number).and_then(|one| one.groups.get(&key));
+        let name = name.filter(|name| !nobody_owns || seen.is_member(name));
+        if let Some((name, report)) = name.zip(report) {
+            let group = seen.groups.entry(key).or_default();
+            take_report(group, name, report, Duration::ZERO);
         }
     }
     seen

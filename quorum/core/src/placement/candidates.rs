@@ -121,6 +121,11 @@ impl<'a> Board<'a> {
         if let Some(why) = self.copy_obstacle(group, name) {
             return Some(why);
         }
+        let handed_over = group.is_handed_over_on();
+        if let Some(on) = handed_over.filter(|on| *on != name && !self.seen.is_over(on)) {
+            let why = format!("its guest is being handed over on {on}");
+            return Some(Obstacle::Unable(why));
+        }
         let missing = group.resources.values().find(|resource| {
             let kind = self.views.types.get(&resource.kind);
             kind.is_some_and(|kind| !allows(&kind.only, name))

@@ -130,7 +130,8 @@ impl<'a> Board<'a> {
             return None;
         }
         let disk_moves = group.is_on_quorum_disk() && self.hand_over().is_some();
-        if !self.should_run(group) || disk_moves {
+        let is_barred = self.waits_for_foreign_guest(group).is_some();
+        if !self.should_run(group) || disk_moves || is_barred {
             return self.unname(group, present);
         }
         if self.waits(group).is_some() {

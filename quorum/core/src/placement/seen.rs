@@ -1,5 +1,6 @@
 //! What the planner is told beside the database: the owner's book, and what the nodes have reported.
 
+use crate::guest::Notice;
 use crate::ids::{Life, Position};
 use crate::migration::StepSeen;
 use crate::views::{Size, Views};
@@ -129,6 +130,17 @@ impl Seen {
     pub fn is_stuck(&self, group: &str, node: &str) -> bool {
         let seen = self.groups.get(group);
         self.is_member(node) && seen.is_some_and(|seen| seen.unable.contains_key(node))
+    }
+
+    /// The nodes that report this of the group's guest, each with its text. Lost nodes do not
+    /// count.
+    #[must_use]
+    pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
+        let seen = self.groups.get(&notice.key(group)).into_iter();
+        let all = seen.flat_map(|seen| &seen.unable);
+        let all = all.filter(|(node, _)| !self.is_over(node));
+        all.map(|(node, text)| (node.as_str(), text.as_str()))
+            .collect()
     }
 
     /// Can it run nothing any more, whatever it ran?

@@ -20,6 +20,8 @@ pub enum Wait {
     Hold,
     /// No node with a current copy of its data is online. These nodes have one.
     Copy(Vec<String>),
+    /// Its guest runs on this node, and the cluster has not started it.
+    ForeignGuest(String),
 }
 
 /// How a group stands.
@@ -133,6 +135,7 @@ impl Board<'_> {
             } else {
                 let has_begun = seen.is_some_and(|seen| seen.pending == Some(present.at));
                 let wait = self.waits_for_group(group).filter(|_| !has_begun);
+                let wait = self.waits_for_foreign_guest(group).or(wait);
                 wait.map_or(State::Starting(node), State::Waiting)
             };
         }
@@ -164,6 +167,9 @@ impl fmt::Display for Wait {
             Self::Node(node) => write!(f, "{node}, which may still be starting"),
             Self::QuorumDisk(node) => write!(f, "the quorum disk, which goes to {node}"),
             Self::Hold => f.write_str("the end of its hold"),
+            Self::ForeignGuest(node) => {
+                write!(f, "the end of the guest that was started by hand on {node}")
+            }
             Self::Copy(nodes) => match &nodes[..] {
                 [] => f.write_str(
                     "an operator to choose a copy of its data: none is known to be current",

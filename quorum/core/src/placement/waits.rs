@@ -3,6 +3,7 @@
 use super::board::Board;
 use super::{Clock, Guard, Guards, Seen, Wait};
 use crate::database::Database;
+use crate::guest::Notice;
 use crate::views::Group;
 use std::collections::BTreeSet;
 
@@ -24,6 +25,9 @@ pub(crate) fn waiting_for_order(
 impl Board<'_> {
     /// What this group waits for before it starts.
     pub(super) fn waits(&self, group: &Group) -> Option<Wait> {
+        if let Some(wait) = self.waits_for_foreign_guest(group) {
+            return Some(wait);
+        }
         if group.is_on_quorum_disk()
             && let Some(to) = self.hand_over()
         {
@@ -36,6 +40,13 @@ impl Board<'_> {
             return Some(Wait::Node(node.to_owned()));
         }
         self.waits_for_group(group)
+    }
+
+    /// The first node on which its guest runs outside the cluster's control.
+    pub(super) fn waits_for_foreign_guest(&self, group: &Group) -> Option<Wait> {
+        group.guests().next()?;
+        let nodes = self.seen.notices(Notice::Foreign, &group.name);
+        Some(Wait::ForeignGuest(nodes.first()?.0.to_owned()))
     }
 
     /// The first group of its `after` that is about to be online.
@@ -69,7 +80,8 @@ impl Board<'_> {
         let Some(group) = self.views.groups.get(name) else {
             return false;
         };
-        if !self.should_run(group) || group.failed.is_some() || group.held {
+        let is_barred = self.waits_for_foreign_guest(group).is_some();
+        if !self.should_run(group) || group.failed.is_some() || group.held || is_barred {
             return false;
         }
         match &group.assignment {

@@ -85,6 +85,8 @@ pub struct Runner {
     unfit: BTreeMap<String, String>,
     /// These groups do not start yet, because they are ordered after others.
     held_back: BTreeSet<String>,
+    /// The guests of these groups do not start, because they may run outside the cluster's control.
+    barred: BTreeSet<String>,
     runs_until: Instant,
     acts_until: Instant,
     /// Until then the monitors are asked what they run, and nothing starts.
@@ -112,6 +114,7 @@ impl Runner {
             remains: BTreeMap::new(),
             unfit: BTreeMap::new(),
             held_back: BTreeSet::new(),
+            barred: BTreeSet::new(),
             runs_until: Instant::ZERO,
             acts_until: Instant::ZERO,
             asking_until: Some(surely_ended),
@@ -261,6 +264,15 @@ impl Runner {
         released.retain(|group| !self.held_back.contains(group));
         if !released.is_empty() {
             self.decide_some(now, &released);
+        }
+    }
+
+    /// Keeps the guests of these groups from starting, and starts those that were barred until now.
+    pub(crate) fn bar_guests(&mut self, now: Instant, groups: BTreeSet<String>) {
+        let mut freed = std::mem::replace(&mut self.barred, groups);
+        freed.retain(|group| !self.barred.contains(group));
+        if !freed.is_empty() {
+            self.decide_some(now, &freed);
         }
     }
 
@@ -463,7 +475,7 @@ impl Runner {
             run.list(&named.resources);
         }
         let may_start = may_act && run.failed.is_none();
-        let orders = run.next_orders(now, may_start);
+        let orders = run.next_orders(now, may_start, self.barred.contains(group));
         self.outbox.extend(orders);
         if run.is_stopping() && run.is_silent() && !run.bars_others() {
             match run.leftover().map(str::to_owned) {
@@ -494,7 +506,8 @@ impl Runner {
         }
         let mut run = Run::new(group, named.assignment);
         run.list(&named.resources);
-        self.outbox.extend(run.next_orders(now, true));
+        let orders = run.next_orders(now, true, self.barred.contains(group));
+        self.outbox.extend(orders);
         self.runs.insert(group.to_owned(), run);
     }
 }

@@ -10,7 +10,9 @@
 use super::restarts::Restarts;
 use super::unit::{Order, Spec, State, Unit};
 use crate::Instant;
+use crate::guest;
 use crate::ids::Position;
+use crate::migration::GUEST;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -219,11 +221,14 @@ impl Run {
             });
             let is_another = part.is_known
                 && (&part.spec.kind, &part.spec.parameters) != (&spec.kind, &spec.parameters);
-            if is_another && part.is_running() {
+            let restarts = is_another
+                && (part.spec.kind != spec.kind
+                    || guest::restarts(&spec.kind, &part.spec.parameters, &spec.parameters));
+            if restarts && part.is_running() {
                 part.again = true;
                 changed.push(name.clone());
             }
-            part.is_unproven |= is_another;
+            part.is_unproven |= restarts;
             if is_another || part.is_known && part.spec.cleared != spec.cleared {
                 part.forgive();
             }
@@ -334,8 +339,13 @@ impl Run {
         part.spec.needs.iter().all(is_online)
     }
 
-    /// What can be done next.
-    pub(super) fn next_orders(&mut self, now: Instant, may_start: bool) -> Vec<Order> {
+    /// What can be done next. With `is_barred` no guest starts.
+    pub(super) fn next_orders(
+        &mut self,
+        now: Instant,
+        may_start: bool,
+        is_barred: bool,
+    ) -> Vec<Order> {
         let stops = |part: &Part| {
             part.state == State::Stopping
                 || part.is_running() && (self.stopping || part.again || !part.listed)
@@ -353,6 +363,7 @@ impl Run {
                 State::Waiting if self.stopping => next.push((name.clone(), State::Offline)),
                 State::Waiting
                     if may_start
+                        && !(is_barred && part.spec.kind == GUEST)
                         && part.restarts.pauses_until().is_none()
                         && self.needs_are_online(part) =>
                 {

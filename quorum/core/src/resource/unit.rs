@@ -77,7 +77,7 @@ impl Spec {
             "filesystem" | crate::migration::GUEST => self
                 .parameters
                 .get("fence")
-                .is_some_and(|fence| fence == "none"),
+                .is_some_and(|fence| fence.split(',').any(|one| one.trim() == "none")),
             "ocf:heartbeat:Filesystem" => true,
             _ => false,
         }

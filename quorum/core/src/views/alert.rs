@@ -39,6 +39,7 @@ pub const EVENTS: &[(&str, Alert)] = &[
     ("epoch", Alert::Cluster),
     ("gives-way", Alert::Cluster),
     ("group-failed", Alert::Cluster),
+    ("guest", Alert::Cluster),
     ("hold", Alert::Cluster),
     ("interface-failed", Alert::Cluster),
     ("interface-up", Alert::Cluster),

@@ -244,6 +244,9 @@ pub(super) const RESOURCE: &[Field] = &[
     command("follows", Form::Texts),
     cluster("cleared", Form::Position),
     cluster("files", Form::Bytes(FILES_BYTES_MAX)),
+    cluster("strict", Form::Flag),
+    cluster("boot", Form::Text(64)),
+    cluster("running", Form::Text(32 * 1024)),
 ];
 
 /// So much the files may have that travel with one resource.

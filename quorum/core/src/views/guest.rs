@@ -2,9 +2,11 @@
 
 use super::read::{Broken, Reader};
 use super::{Assignment, Group, Resource};
+use crate::guest::{ADOPT, BOOT, ORIGIN, STRICT, plain_boot_digest};
 use crate::ids::Position;
 use crate::migration::{GUEST, Migration, Stage};
 use minicbor::{Decode, Encode};
+use std::collections::BTreeMap;
 
 /// Memory and processors: what a group takes, or what a node has. Zero means that nobody counts it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
@@ -94,6 +96,22 @@ pub(super) fn memory_of<'a>(resources: impl Iterator<Item = &'a Resource>) -> u6
     memory.map(u64::from).sum()
 }
 
+impl Resource {
+    /// Its parameters, with those that the cluster adds for a guest.
+    #[must_use]
+    pub fn given(&self) -> BTreeMap<String, String> {
+        let mut given = self.parameters.clone();
+        if self.strict {
+            given.insert(STRICT.to_owned(), "yes".to_owned());
+        }
+        let boot = self.boot.as_deref().and_then(|boot| boot.split_once(' '));
+        if let Some((_, kept)) = boot.filter(|(of, _)| *of == plain_boot_digest(&given)) {
+            given.insert(BOOT.to_owned(), kept.to_owned());
+        }
+        given
+    }
+}
+
 impl Group {
     /// The keys of an open migration.
     pub(crate) const MIGRATION: &[&str] = &[
@@ -103,6 +121,19 @@ impl Group {
         "migration_stage",
         "migration_ms",
     ];
+
+    /// Its guests.
+    pub fn guests(&self) -> impl Iterator<Item = &Resource> {
+        self.resources.values().filter(|one| one.kind == GUEST)
+    }
+
+    /// The node on which its guest already runs, until the cluster has taken it over.
+    pub(crate) fn is_handed_over_on(&self) -> Option<&str> {
+        let guest = self
+            .guests()
+            .find(|one| one.parameters.contains_key(ADOPT))?;
+        guest.parameters.get(ORIGIN).map(String::as_str)
+    }
 
     /// Its guest, if that can move while it runs: the only one, and independent of the other resources.
     #[must_use]

@@ -55,6 +55,13 @@ pub struct Resource {
     pub follows: Vec<String>,
     /// What its type wants to know.
     pub parameters: BTreeMap<String, String>,
+    /// Of a guest: it was created at protocol level 3 or later.
+    pub(crate) strict: bool,
+    /// Of a guest: the digest of parameters that were set without a restart, and the boot digest
+    /// that continues to count for them.
+    pub(crate) boot: Option<String>,
+    /// Of a guest: what its node has last recorded about the running guest.
+    pub running: Option<String>,
 }
 
 impl Resource {
@@ -95,6 +102,9 @@ impl Resource {
             cleared: read.position("cleared")?,
             follows: read.list("follows")?,
             parameters,
+            strict: read.flag("strict")?,
+            boot: read.text("boot")?,
+            running: read.text("running")?,
         }))
     }
 

@@ -7,7 +7,8 @@
 //! | `lives` | one fault at every moment of a migration, and random worlds |
 //! | `script` | such worlds as text |
 //!
-//! What must hold: two processes of the guest never run at once, and none continues from old memory.
+//! What must hold: two processes of the guest never run at once, none continues from old memory,
+//! and the cluster boots none beside one that an administrator has started.
 
 mod libvirt;
 mod lives;
@@ -62,6 +63,8 @@ struct Site {
     /// The start of the host that this is of.
     boot: u64,
     qemu: Option<Qemu>,
+    /// An administrator has started the guest here.
+    has_foreign: bool,
     /// The worker that freezes and ends the process.
     holder: Option<Unit>,
     /// The last migration that was begun here, and its verdict.

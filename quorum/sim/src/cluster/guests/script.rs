@@ -10,6 +10,8 @@
 //! break [paused]          the migration fails, and libvirt resumes the source, or leaves it paused
 //! power N | boot N        a host loses its power, or starts again
 //! stall N D | restart N   its service stands still for so long, or starts again
+//! by-hand N on|off        an administrator starts the guest on N with virsh, or ends it there
+//! crash N                 the cluster's process of the guest dies
 //! disk silent|answers     the quorum disk
 //! wait D                  time passes
 //! ```
@@ -21,6 +23,7 @@ use crate::cluster::first::node_name;
 use crate::typed::{Words, span};
 use goldenscript::{Command, Context};
 use quorum_core::change::Verb;
+use quorum_core::guest::Notice;
 use quorum_core::node::{Answer, Guards};
 use std::error::Error;
 use std::fmt::Write as _;
@@ -82,6 +85,13 @@ impl World {
         }
     }
 
+    fn by_hand(&mut self, number: u8, runs: bool) {
+        self.guests.site(number).has_foreign = runs;
+        let notice = (Notice::Foreign.key(GROUP), "it runs here".to_owned());
+        let notices = runs.then_some(notice).into_iter().collect();
+        self.with(number, |node, now| node.unfit(now, notices));
+    }
+
     fn answer_to(&mut self, ticket: Option<u64>) -> String {
         let answer =
             |world: &Self| ticket.and_then(|ticket| world.people.answers.get(&ticket).cloned());
@@ -122,6 +132,11 @@ impl World {
             }
             "go" => self.guests.holds_at = None,
             "break" => self.break_migration(words.at(0).is_ok()),
+            "by-hand" => self.by_hand(node()?, words.at(1)? == "on"),
+            "crash" => {
+                self.guests.site(node()?).qemu = None;
+                self.tend_guests();
+            }
             "power" => self.kill(node()?),
             "boot" => self.start_again(node()?),
             "stall" => self.stall(node()?, span(words.at(1)?)?),

@@ -153,6 +153,10 @@ impl World {
             .for_each(|one| one.is_broken = true);
         (guests.newest, guests.boots) = (fresh, guests.boots + 1);
         guests.note(number, "boots the guest");
+        if let Some((on, _)) = guests.sites.iter().find(|(_, site)| site.has_foreign) {
+            let violation = format!("the guest boots on {number}, and runs by hand on {on}");
+            self.checkers.blame(self.now, violation);
+        }
     }
 
     /// None while the step is at work.

@@ -1,0 +1,224 @@
+//! Changes of a guest's parameters that do not restart it: an operator's, and its node's records.
+
+use super::judge::{Judge, Judged, refuse};
+use super::resources::write_settings;
+use super::{Setting, code};
+use crate::database::Effect;
+use crate::guest::{ADOPT, BOOT_FROM, boot_digest, digest, plain_boot_digest};
+use crate::ids::Position;
+use crate::level::Level;
+use crate::views::{Edit, Group, Resource, Views, form_of, key};
+
+impl Judge<'_> {
+    pub(super) fn redefine_guest(&self, group: &str, name: &str, settings: &[Setting]) -> Judged {
+        let cluster = &self.views().cluster;
+        cluster.require_level(Level::THREE, "--no-restart")?;
+        let (group, _) = self.resource(group, name)?;
+        let edit = self.without_restart(group, guest(group, name)?, settings)?;
+        Ok(self.mended(group, edit))
+    }
+
+    /// A held or stopping group is followed too, because its guest can still change.
+    pub(super) fn record_guest(
+        &self,
+        group: &str,
+        name: &str,
+        (assignment, seen): (Position, &str),
+        settings: &[Setting],
+        running: &str,
+    ) -> Judged {
+        let cluster = &self.views().cluster;
+        cluster.require_level(Level::THREE, "following a guest")?;
+        let group = self.group(group)?;
+        let guest = guest(group, name)?;
+        if group.assignment.as_ref().map(|one| one.at) != Some(assignment) {
+            let text = format!("{} no longer has the assignment {assignment}", group.name);
+            return Err(refuse(code::REFUSED, text));
+        }
+        if digest(&guest.parameters) != seen {
+            let text = format!("the parameters of {}.{name} have changed since", group.name);
+            return Err(refuse(code::REFUSED, text));
+        }
+        let mut edit = self.without_restart(group, guest, settings)?;
+        let key = key(&["groups", &group.name, "resources", name, "running"]);
+        let field = form_of(key.as_str()).expect("a resource has this field");
+        let value = field.form.parse(running);
+        let value = value.map_err(|why| refuse(code::USAGE, format!("{key} {why}")))?;
+        edit.set(key, value);
+        Ok(edit.into_effects())
+    }
+
+    /// The effects that restart a guest which returns to the very parameters that it booted with.
+    pub(super) fn force_restarts(&self, after: &Views) -> Vec<Effect> {
+        let mut edit = self.edit();
+        let before = &self.views().groups;
+        for name in after.groups.changed_since(before) {
+            let guests = after.groups.get(name).into_iter().flat_map(Group::guests);
+            for new in guests.filter(|one| one.boot.is_some()) {
+                let old = before.get(name).and_then(|of| of.resources.get(&new.name));
+                let digest = plain_boot_digest(&new.parameters);
+                let is_missed = old.is_some_and(|old| {
+                    plain_boot_digest(&old.parameters) != digest
+                        && boot_digest(&old.given()) == boot_digest(&new.given())
+                });
+                if is_missed {
+                    let boot = key(&["groups", name, "resources", &new.name, "boot"]);
+                    edit.set(boot, format!("{digest} {}", self.position));
+                }
+            }
+        }
+        edit.into_effects()
+    }
+
+    /// Writes the settings, and the key by which the guest keeps its boot digest.
+    fn without_restart(
+        &self,
+        group: &Group,
+        guest: &Resource,
+        settings: &[Setting],
+    ) -> Judged<Edit<'_>> {
+        let mut after = guest.parameters.clone();
+        for Setting { name, value } in settings {
+            let is_used_up = [ADOPT, BOOT_FROM].contains(&name.as_str()) && value.is_empty();
+            let may_change = name.starts_with("definition") || name == "memory" || is_used_up;
+            if !may_change && after.get(name) != Some(value) {
+                let text = format!("the {name} of a guest cannot change without a restart");
+                return Err(refuse(code::REFUSED, text));
+            }
+            after.insert(name.clone(), value.clone());
+        }
+        after.retain(|_, value| !value.is_empty());
+        let mut edit = self.edit();
+        write_settings(&mut edit, &group.name, &guest.name, settings)?;
+        let new = plain_boot_digest(&after);
+        if new != plain_boot_digest(&guest.parameters) {
+            let boot = key(&["groups", &group.name, "resources", &guest.name, "boot"]);
+            edit.set(boot, format!("{new} {}", boot_digest(&guest.given())));
+        }
+        Ok(edit)
+    }
+}
+
+fn guest<'a>(group: &'a Group, name: &str) -> Judged<&'a Resource> {
+    group.guests().find(|one| one.name == name).ok_or_else(|| {
+        let text = format!("{} has no guest {name}", group.name);
+        refuse(code::NO_SUCH, text)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::change::{Change, NewResource, Setting, Verb};
+    use crate::database::{Database, Effect, Value};
+    use crate::guest::{STRICT, boot_digest, digest};
+    use crate::ids::Position;
+    use crate::placement::Seen;
+    use crate::views::Resource;
+
+    /// A group with a guest, under the assignment 1.5.
+    struct Cluster(Database);
+
+    impl Cluster {
+        fn at_level(level: i64) -> Self {
+            let mut cluster = Self(Database::new());
+            cluster.set("cluster/level", level.into());
+            let guest = NewResource {
+                name: "vm".into(),
+                kind: "vm".into(),
+                settings: vec![Setting::new("definition", "base")],
+            };
+            let (group, settings, resources) = ("web".into(), Vec::new(), vec![guest]);
+            cluster
+                .ask(Verb::CreateGroup {
+                    group,
+                    settings,
+                    resources,
+                })
+                .unwrap();
+            cluster.set("groups/web/node", "a".into());
+            cluster.set("groups/web/assigned", "1.5".into());
+            cluster
+        }
+
+        fn set(&mut self, key: &str, value: Value) {
+            self.0 = self.0.with(&[Effect::Set(key.parse().unwrap(), value)]);
+        }
+
+        fn guest(&self) -> &Resource {
+            &self.0.views().groups.get("web").unwrap().resources["vm"]
+        }
+
+        /// Returns whether the guest restarts, or the refusal.
+        fn ask(&mut self, verb: Verb) -> Result<bool, String> {
+            let boots = |database: &Database| {
+                let group = database.views().groups.get("web")?;
+                Some(boot_digest(&group.resources["vm"].given()))
+            };
+            let effects = Change::from(verb).judge(&self.0, &Seen::default(), Position::START);
+            let after = self.0.with(&effects.map_err(|refusal| refusal.text)?);
+            let before = std::mem::replace(&mut self.0, after);
+            Ok(boots(&before) != boots(&self.0))
+        }
+
+        fn change(&mut self, name: &str, value: &str) -> Result<bool, String> {
+            let (group, resource) = ("web".into(), "vm".into());
+            let settings = vec![Setting::new(name, value)];
+            self.ask(Verb::SetResource {
+                group,
+                resource,
+                settings,
+            })
+        }
+
+        fn record(&mut self, assignment: &str, seen: &str, name: &str) -> Result<bool, String> {
+            self.ask(Verb::RecordGuest {
+                group: "web".into(),
+                resource: "vm".into(),
+                assignment: assignment.parse().unwrap(),
+                seen: seen.into(),
+                settings: vec![Setting::new(name, "overlay")],
+                running: "{}".into(),
+            })
+        }
+    }
+
+    #[test]
+    fn only_the_present_assignment_records_a_guest_and_only_over_what_it_has_seen() {
+        let mut cluster = Cluster::at_level(3);
+        cluster.set("groups/web/hold", true.into());
+        let seen = digest(&cluster.guest().parameters);
+        let refusal = |result: Result<bool, String>| result.unwrap_err();
+        assert!(refusal(cluster.record("1.4", &seen, "definition")).contains("assignment 1.4"));
+        assert!(refusal(cluster.record("1.5", &seen, "fence")).contains("without a restart"));
+        assert_eq!(cluster.record("1.5", &seen, "definition"), Ok(false));
+        assert_eq!(cluster.guest().parameters["definition"], "overlay");
+        assert!(refusal(cluster.record("1.5", &seen, "definition")).contains("changed since"));
+    }
+
+    #[test]
+    fn an_operators_definition_restarts_the_guest_even_if_it_has_booted_with_that() {
+        let mut cluster = Cluster::at_level(3);
+        let seen = digest(&cluster.guest().parameters);
+        assert_eq!(cluster.record("1.5", &seen, "definition"), Ok(false));
+        assert_eq!(cluster.change("migrate_s", "60"), Ok(false));
+        assert_eq!(cluster.change("tls", "yes"), Ok(false));
+        for definition in ["base", "overlay", "base"] {
+            assert_eq!(cluster.change("definition", definition), Ok(true));
+        }
+        assert_eq!(cluster.change("fence", "none"), Ok(true));
+    }
+
+    #[test]
+    fn what_an_older_program_would_misunderstand_waits_for_level_3() {
+        let mut cluster = Cluster::at_level(2);
+        let seen = digest(&cluster.guest().parameters);
+        for result in [
+            cluster.record("1.5", &seen, "definition"),
+            cluster.change("tls", "yes"),
+        ] {
+            assert!(result.unwrap_err().ends_with("qctl cluster upgrade"));
+        }
+        assert!(!cluster.guest().given().contains_key(STRICT));
+        assert!(Cluster::at_level(3).guest().given().contains_key(STRICT));
+    }
+}

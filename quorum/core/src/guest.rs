@@ -1,0 +1,114 @@
+//! The parameters of a guest that the cluster interprets, and what nodes report about guests.
+//!
+//! Invariants:
+//! * a running guest restarts exactly when its [`boot_digest`] changes;
+//! * only the node that has the assignment records a change of the running guest;
+//! * the cluster starts no guest while a node that is heard reports [`Notice::Foreign`] for it.
+
+use crate::migration::GUEST;
+use crate::wire;
+use std::collections::BTreeMap;
+
+type Parameters = BTreeMap<String, String>;
+
+/// Given to a guest that was created at protocol level 3 or later. Older guests keep the rules for
+/// storage under which they were created.
+pub const STRICT: &str = "qctl-strict";
+/// Given to a guest whose parameters have changed without a restart: the digest that still counts.
+pub(crate) const BOOT: &str = "qctl-boot";
+/// The parameter that names the node whose libvirt had the guest before the cluster.
+pub const ORIGIN: &str = "origin";
+/// The parameter with the process of a running guest that is being handed over on [`ORIGIN`].
+pub const ADOPT: &str = "adopt";
+/// The parameter that names the images with the newest data, for the next boot.
+pub const BOOT_FROM: &str = "boot_from";
+/// The parameter that names the network for migrations.
+pub const NETWORK: &str = "network";
+
+/// The parameters that need protocol level 3. None of them restarts a guest.
+pub(crate) const LEVEL_THREE: [&str; 7] = [
+    ADOPT,
+    "bandwidth",
+    BOOT_FROM,
+    NETWORK,
+    "on_shutdown",
+    ORIGIN,
+    "tls",
+];
+/// The other parameters that do not restart a guest.
+const WITHOUT_RESTART: [&str; 5] = ["agent", "live", "migrate_s", "shared", "uri"];
+
+fn digest_of(parameters: &Parameters, counts: impl Fn(&str) -> bool) -> String {
+    let all = parameters.iter();
+    let all = all.filter(|(name, _)| !name.starts_with("qctl-") && counts(name));
+    format!(
+        "{:08x}",
+        crc32fast::hash(&wire::to_bytes(&all.collect::<Vec<_>>()))
+    )
+}
+
+/// A checksum of the stored parameters, without those that the cluster adds.
+#[must_use]
+pub fn digest(parameters: &Parameters) -> String {
+    digest_of(parameters, |_| true)
+}
+
+/// A checksum of the stored parameters that a guest boots with.
+pub(crate) fn plain_boot_digest(parameters: &Parameters) -> String {
+    digest_of(parameters, |name| {
+        !LEVEL_THREE.contains(&name) && !WITHOUT_RESTART.contains(&name)
+    })
+}
+
+/// The value that changes when the guest has to restart. `given` are the parameters as
+/// [`Resource::given`](crate::views::Resource::given) returns them.
+#[must_use]
+pub fn boot_digest(given: &Parameters) -> String {
+    let kept = given.get(BOOT).cloned();
+    kept.unwrap_or_else(|| plain_boot_digest(given))
+}
+
+/// Whether a running resource of this type restarts when its given parameters change like this.
+#[must_use]
+pub fn restarts(kind: &str, before: &Parameters, after: &Parameters) -> bool {
+    // The steps of a migration have types such as `vm:send`.
+    let is_guest = kind.split(':').next() == Some(GUEST);
+    before != after && (!is_guest || boot_digest(before) != boot_digest(after))
+}
+
+/// What a node has found out about the guest of a group.
+///
+/// It travels as the reason why the node cannot run a group with the name [`Notice::key`]. No real
+/// group has such a name, so older programs ignore it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[non_exhaustive]
+pub enum Notice {
+    /// The guest runs or is paused on this node, and the cluster has not started it.
+    Foreign,
+    /// Data is at risk, so the cluster is not healthy.
+    Fault,
+    /// The operator should know this.
+    Warning,
+}
+
+impl Notice {
+    const fn suffix(self) -> &'static str {
+        match self {
+            Self::Foreign => "+foreign",
+            Self::Fault => "+fault",
+            Self::Warning => "+warning",
+        }
+    }
+
+    /// The name under which it is reported for this group.
+    #[must_use]
+    pub fn key(self, group: &str) -> String {
+        format!("{group}{}", self.suffix())
+    }
+
+    /// The group that this name is about, if it is a key of this kind.
+    #[must_use]
+    pub fn group_of(self, key: &str) -> Option<&str> {
+        key.strip_suffix(self.suffix())
+    }
+}

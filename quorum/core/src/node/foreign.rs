@@ -1,0 +1,39 @@
+//! Keeps a guest from starting here while it runs on any node outside the cluster's control.
+//!
+//! The planner assigns no such group. This also covers a restart under an existing assignment.
+
+use super::{Node, Now};
+use crate::membership::Role;
+use crate::views::Group;
+use std::collections::BTreeSet;
+
+impl Node {
+    /// Must run before the runner gets a lease under which it may start groups.
+    pub(super) fn bar_guests(&mut self, now: Now) {
+        let groups = &self.views.views.groups;
+        // The copy that a migration has brought is no second guest, and must not stay paused.
+        let boots = |group: &&Group| group.migration.is_none();
+        let barred: BTreeSet<String> = if self.states.has_others || self.term.is_some() {
+            let is_heard = |node| {
+                let mut others = self.membership.others();
+                node == self.me || others.any(|other| other.node == node && other.member)
+            };
+            let foreign = self.states.foreign.iter();
+            let foreign = foreign.filter(|(node, _)| is_heard(*node));
+            let foreign = foreign.filter_map(|(_, group)| groups.get(group));
+            foreign.filter(boots).map(|one| one.name.clone()).collect()
+        } else if self.expects_states(now) {
+            // The owner has yet to pass on what the other nodes report.
+            let guests = groups.values().filter(|group| group.guests().count() > 0);
+            guests.filter(boots).map(|one| one.name.clone()).collect()
+        } else {
+            BTreeSet::new()
+        };
+        self.runner.bar_guests(now.at, barred);
+    }
+
+    /// A node that an operator has started alone has a lease, and no owner to hear from.
+    fn expects_states(&self, now: Now) -> bool {
+        matches!(self.membership.role(now.at), Role::Member { .. })
+    }
+}
