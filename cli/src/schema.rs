@@ -28,6 +28,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     schema!("cluster-config"),
     schema!("cluster-console"),
     schema!("cluster-create"),
+    schema!("cluster-definition"),
     schema!("cluster-destroy"),
     schema!("cluster-disk"),
     schema!("cluster-disks"),

@@ -15,6 +15,15 @@ pub(super) fn print<R: Request<Answer = Changed>>(
     change: &Change,
     request: &R,
 ) -> Result<Exit, Failure> {
+    context.output.report(&plan(change, request)?)?;
+    Ok(Exit::Done)
+}
+
+/// What this change would do.
+pub(super) fn plan<R: Request<Answer = Changed>>(
+    change: &Change,
+    request: &R,
+) -> Result<Planned, Failure> {
     let terms = Terms {
         only_at: change.only_at.clone(),
         ..Terms::default()
@@ -22,12 +31,11 @@ pub(super) fn print<R: Request<Answer = Changed>>(
     let host = &change.host;
     let plan = host.client().dry_run(request, &terms, change.within());
     let plan = plan.map_err(|why| host.failure(why))?;
-    context.output.report(&Planned {
+    Ok(Planned {
         plan,
         ending: Ending::DryRun,
         of_file: None,
-    })?;
-    Ok(Exit::Done)
+    })
 }
 
 /// A plan, and what has become of it.

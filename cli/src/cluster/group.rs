@@ -58,8 +58,10 @@ enum Verb {
     Refill(OnCopy),
     /// Change a group's settings
     Set(Set),
-    /// Replace the definition of a group's virtual machine, which restarts it
-    Define(super::guest::Define),
+    /// Replace the definition of a group's virtual machine, and restart it
+    Define(super::definition::Define),
+    /// Print the definition of a group's virtual machine
+    Definition(One),
     /// Stop managing a group: it is not checked, restarted or moved
     Hold(Named),
     /// Manage a held group again
@@ -203,6 +205,9 @@ impl Args {
         match self.verb {
             Verb::Create(args) => args.run(context),
             Verb::Define(args) => args.run(context),
+            Verb::Definition(One { group, host }) => {
+                super::definition::print(context, &group, &host)
+            }
             Verb::List(host) => {
                 host.warn_if_stale(context);
                 let groups = host.status()?.groups;
@@ -288,13 +293,21 @@ impl Create {
         super::guest::plain_memory(&mut settings)?;
         self.parts
             .plan_mirrors(&self.change.host, &self.group, &mut settings)?;
+        self.parts.read_guest(&self.change.host)?;
         let new = CreateGroup {
             resources: self.parts.resources()?,
             group: self.group.clone(),
             settings,
         };
-        let guest = self.parts.vm.first().filter(|_| !self.change.is_dry_run());
-        super::guest::take_from_libvirt(guest.map(String::as_str), || self.create(context, &new))
+        match self
+            .parts
+            .guest
+            .as_ref()
+            .filter(|_| !self.change.is_dry_run())
+        {
+            Some(guest) => guest.create(|| self.create(context, &new)),
+            None => self.create(context, &new),
+        }
     }
 
     fn create(&self, context: &mut Context, new: &CreateGroup) -> Result<Exit, Failure> {

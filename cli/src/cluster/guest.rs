@@ -1,22 +1,22 @@
-//! Virtual machines on the command line: `group create --vm`, `group define`, and sizes of memory.
+//! Virtual machines on the command line: `group create --vm`, and sizes of memory.
 
-use super::change::Change;
 use super::config::pair;
-use crate::Context;
+use super::host::Host;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::text_file;
 use quorum::kinds::Trouble;
-use quorum::kinds::vm::{self, Definition};
+use quorum::kinds::vm::{self, Definition, HandOver};
 use quorum::service::node::{NodeStatus, Status};
-use quorum::service::requests::{SetResource, Settings};
-use quorum_core::migration::GUEST;
+use quorum::service::requests::Settings;
+use quorum_core::guest::{ADOPT, ORIGIN};
+use quorum_core::level::Level;
 use quorum_core::views::{check_name, memory_text};
 use std::io::{self, Write};
 use std::path::Path;
 
 const HELP: &str = "qctl resource kinds vm";
 
-fn wrong(why: Trouble) -> Failure {
+pub(super) fn wrong(why: Trouble) -> Failure {
     Failure::usage(why.0, HELP)
 }
 
@@ -27,110 +27,124 @@ fn libvirts(typed: &str) -> Option<&str> {
     (!is_file && check_name(typed).is_ok()).then_some(typed)
 }
 
-/// The definition in this file, or that of libvirt's guest with this name.
-fn definition(typed: &str) -> Result<Definition, Failure> {
-    let text = match libvirts(typed) {
-        Some(name) => vm::defined_here(name).map_err(|why| {
+/// Checks the parameters of a new guest, or a change from the parameters `before`.
+pub(super) fn check(
+    name: &str,
+    before: Option<&Settings>,
+    after: &Settings,
+) -> Result<(), Failure> {
+    vm::check_change(before, after)
+        .map_err(|why| Failure::usage(format!("{name} cannot be: {why}"), HELP))
+}
+
+/// Whether the cluster has the protocol level at which it follows a running guest.
+pub(super) fn follows_guests(host: &Host) -> Result<bool, Failure> {
+    let level = host.config("cluster/level")?.into_values().next();
+    let level = level.and_then(|level| level.parse().ok());
+    Ok(level.is_some_and(|level| Level::new(level) >= Level::THREE))
+}
+
+/// The guest that the words after `--vm` name.
+#[derive(Clone, Debug)]
+pub(super) struct NewGuest {
+    pub(super) definition: Definition,
+    /// Its parameters, except those that hold the definition.
+    pub(super) settings: Vec<(String, String)>,
+    /// `None` for a definition in a file.
+    hand_over: Option<HandOver>,
+    /// The cluster gives it back when its group is deleted, so libvirt can forget it.
+    is_returned: bool,
+}
+
+impl NewGuest {
+    pub(super) fn read(host: &Host, source: &str, words: &[String]) -> Result<Self, Failure> {
+        let settings = words.iter().map(|word| {
+            pair(word).map_err(|_| {
+                let message = format!("--vm takes one definition, and {word} is no KEY=VALUE");
+                Failure::usage(message, HELP)
+            })
+        });
+        let mut settings: Vec<_> = settings.collect::<Result<_, _>>()?;
+        let Some(name) = libvirts(source) else {
+            let text = text_file::read(Path::new(source), Definition::FILE_BYTES_MAX)?;
+            return Ok(Self {
+                definition: Definition::parse(&text).map_err(wrong)?,
+                settings,
+                hand_over: None,
+                is_returned: false,
+            });
+        };
+        let hand_over = HandOver::of(name).map_err(|why| {
             let message = format!(
                 "there is no file {name}, and libvirt's guest of that name cannot be taken: {why}"
             );
             Failure::usage(message, "virsh list --all")
-        })?,
-        None => text_file::read(Path::new(typed), Definition::FILE_BYTES_MAX)?,
-    };
-    Definition::parse(&text).map_err(wrong)
-}
-
-/// The guest that the words after `--vm` name, and its parameters.
-pub(super) fn typed(
-    source: &str,
-    words: &[String],
-) -> Result<(Definition, Vec<(String, String)>), Failure> {
-    let definition = definition(source)?;
-    let mut parameters = definition.parameters();
-    parameters.retain(|(_, value)| !value.is_empty());
-    for word in words {
-        let setting = pair(word).map_err(|_| {
-            let message = format!("--vm takes one definition, and {word} is no KEY=VALUE");
-            Failure::usage(message, HELP)
         })?;
-        parameters.push(setting);
+        let is_returned = super::remote::destination().is_none() && follows_guests(host)?;
+        if is_returned {
+            settings.push((ORIGIN.to_owned(), host.status()?.seen_by));
+            settings.extend(
+                hand_over
+                    .process
+                    .map(|pid| (ADOPT.to_owned(), pid.to_string())),
+            );
+        } else if hand_over.process.is_some() {
+            return Err(Failure::usage(
+                format!(
+                    "libvirt's guest {name} is running, and can be handed over like that only on its own node and from protocol level 3 on"
+                ),
+                format!("virsh shutdown {name}, or: qctl cluster upgrade"),
+            ));
+        }
+        Ok(Self {
+            definition: hand_over.definition.clone(),
+            settings,
+            hand_over: Some(hand_over),
+            is_returned,
+        })
     }
-    Ok((definition, parameters))
-}
 
-/// Creates the group of a guest. If that is libvirt's, only the cluster starts it from now on, unless nothing is created.
-pub(super) fn take_from_libvirt(
-    source: Option<&str>,
-    create: impl FnOnce() -> Result<Exit, Failure>,
-) -> Result<Exit, Failure> {
-    let Some(name) = source.and_then(libvirts) else {
-        return create();
-    };
-    let had_autostart = vm::has_autostart(name);
-    vm::disable_autostart(name).map_err(wrong)?;
-    create().map_err(|mut failure| {
-        if had_autostart
+    /// Whether it is handed over while it runs.
+    pub(super) fn runs(&self) -> bool {
+        self.hand_over
+            .as_ref()
+            .is_some_and(|one| one.process.is_some())
+    }
+
+    /// Creates its group. If the guest is libvirt's, only the cluster starts it from now on, unless
+    /// nothing is created.
+    pub(super) fn create(
+        &self,
+        create: impl FnOnce() -> Result<Exit, Failure>,
+    ) -> Result<Exit, Failure> {
+        let Some(hand_over) = self.hand_over.as_ref().filter(|one| one.is_defined()) else {
+            return create();
+        };
+        let name = self.definition.name();
+        let had_autostart = vm::has_autostart(name);
+        vm::disable_autostart(name).map_err(wrong)?;
+        let mut created = create();
+        let exists = created
+            .as_ref()
+            .err()
+            .is_none_or(|why| matches!(why.outcome, Outcome::Done));
+        if let Err(failure) = &mut created
+            && had_autostart
             && matches!(failure.outcome, Outcome::None)
             && let Err(Trouble(why)) = vm::enable_autostart(name)
         {
             failure.message += &format!(". libvirt's autostart of {name} is still off: {why}");
         }
-        failure
-    })
-}
-
-/// `qctl group define`.
-#[derive(clap::Args, Debug)]
-pub(super) struct Define {
-    /// The group
-    group: String,
-    /// A libvirt definition, or - for standard input
-    #[arg(value_name = "FILE")]
-    file: String,
-    #[command(flatten)]
-    change: Change,
-}
-
-impl Define {
-    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let Self {
-            group,
-            file,
-            change,
-        } = self;
-        let text = text_file::read(Path::new(&file), Definition::FILE_BYTES_MAX)?;
-        let settings = Definition::parse(&text).map_err(wrong)?.parameters();
-        let found = change
-            .host
-            .status()?
-            .groups
-            .into_iter()
-            .find(|one| one.name == group);
-        let mut guests = found
-            .into_iter()
-            .flat_map(|group| group.resources)
-            .filter(|(_, one)| one.kind == GUEST);
-        let (Some((resource, guest)), None) = (guests.next(), guests.next()) else {
-            let message = format!("there is no group {group} with exactly one guest");
-            return Err(Failure::new(Exit::NoSuch, message, "qctl resource list"));
-        };
-        let mut all = guest.parameters;
-        all.extend(settings.iter().cloned());
-        let all: Vec<_> = all
-            .into_iter()
-            .filter(|(_, value)| !value.is_empty())
-            .collect();
-        super::resource::check(&resource, GUEST, &all)?;
-        let settings = settings.into_iter().collect();
-        change.make(
-            context,
-            &SetResource {
-                group,
-                resource,
-                settings,
-            },
-        )
+        if exists
+            && self.is_returned
+            && let Err(why) = hand_over.undefine()
+            && created.is_ok()
+        {
+            let message = format!("the group is created, but libvirt still defines {name}: {why}");
+            let next = format!("virsh undefine --keep-nvram {name}");
+            return Err(Failure::new(Exit::No, message, next).outcome(Outcome::Done));
+        }
+        created
     }
 }
 

@@ -44,6 +44,7 @@ pub(crate) mod config;
 pub(crate) mod console;
 mod copies;
 mod create;
+mod definition;
 mod destroy;
 mod disk;
 mod disk_set;

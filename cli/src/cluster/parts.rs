@@ -1,10 +1,12 @@
 //! What a new group is made of, as people type it: disks, then addresses, then the services on them.
 
 use super::config::pair;
+use super::guest::{NewGuest, wrong};
 use super::host::Host;
 use super::mirrors::{self, Mirror};
 use super::resource::check;
 use crate::exit::Failure;
+use quorum::kinds::vm;
 use quorum::service::requests::{NewResource, Settings};
 use quorum_core::migration::GUEST;
 use std::path::{Path, PathBuf};
@@ -14,8 +16,8 @@ use std::path::{Path, PathBuf};
 #[command(next_help_heading = "What it runs, in this order")]
 #[command(group = clap::ArgGroup::new("mounts").args(["disks", "volumes"]).multiple(true))]
 pub(super) struct Parts {
-    /// An empty volume on two nodes, which DRBD mirrors, and its mount point; `drbd:NAME:/MOUNT` takes a mirror over
-    #[arg(long = "mirror", value_name = "VOLUME:/MOUNT", value_parser = disk)]
+    /// An empty volume on two nodes, which DRBD mirrors, and its mount point; `drbd:NAME:/MOUNT` takes a mirror over. Without a mount point it is a disk of the virtual machine
+    #[arg(long = "mirror", value_name = "VOLUME:/MOUNT", value_parser = volume)]
     volumes: Vec<Disk>,
     /// With --mirror: the volumes are those of a deleted group, and this node's data is kept
     #[arg(long, value_name = "NODE", requires = "volumes")]
@@ -32,7 +34,7 @@ pub(super) struct Parts {
     /// Create this file system if the disk is empty
     #[arg(long, value_name = "TYPE", requires = "mounts")]
     format: Option<String>,
-    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off, as the image file of a virtual machine requires
+    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off, and for a virtual machine accepts what cannot be reserved
     #[arg(long, value_name = "DISK")]
     fence: Option<String>,
     /// An IP address for its clients
@@ -50,7 +52,10 @@ pub(super) struct Parts {
     agent: Vec<String>,
     /// A virtual machine: a libvirt definition or the name of a guest of this host, and parameters
     #[arg(long, value_names = ["FILE", "KEY=VALUE"], num_args = 1..)]
-    pub(super) vm: Vec<String>,
+    vm: Vec<String>,
+    /// That guest, once it has been read.
+    #[arg(skip)]
+    pub(super) guest: Option<NewGuest>,
     /// A command that stays in the foreground
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
@@ -59,6 +64,7 @@ pub(super) struct Parts {
 #[derive(Clone, Debug)]
 struct Disk {
     disk: String,
+    /// Empty for a mirror that a guest uses as a disk.
     at: PathBuf,
 }
 
@@ -70,6 +76,21 @@ fn disk(text: &str) -> Result<Disk, String> {
         disk: disk.to_owned(),
         at: Path::new("/").join(at),
     })
+}
+
+fn volume(text: &str) -> Result<Disk, String> {
+    disk(text).or_else(|_| {
+        Ok(Disk {
+            disk: text.to_owned(),
+            at: PathBuf::new(),
+        })
+    })
+}
+
+impl Disk {
+    fn is_mounted(&self) -> bool {
+        self.at.is_absolute()
+    }
 }
 
 /// A resource that does not exist yet.
@@ -128,6 +149,45 @@ impl Parts {
         Ok(())
     }
 
+    /// Reads the guest, and gives it the devices of its mirrors. The mirrors must have been
+    /// planned.
+    pub(super) fn read_guest(&mut self, host: &Host) -> Result<(), Failure> {
+        if let Some((source, words)) = self.vm.split_first() {
+            self.guest = Some(NewGuest::read(host, source, words)?);
+        }
+        self.give_mirrors_to_guest()
+    }
+
+    fn give_mirrors_to_guest(&mut self) -> Result<(), Failure> {
+        let volumes = self.volumes.iter().zip(&self.mirrors);
+        for (volume, mirror) in volumes.filter(|(volume, _)| !volume.is_mounted()) {
+            let (name, device) = (&volume.disk, format!("/dev/drbd{}", mirror.minor));
+            if let Some(guest) = &mut self.guest {
+                if guest.runs() && guest.definition.uses(Path::new(name)) {
+                    let message =
+                        format!("the guest is writing {name}, which is to become a mirror");
+                    return Err(Failure::usage(message, "shut it down first"));
+                }
+                guest.definition = guest.definition.with_device(name, &device).map_err(wrong)?;
+            }
+            if !self
+                .guest
+                .iter()
+                .any(|one| one.definition.uses(Path::new(&device)))
+            {
+                return Err(Failure::usage(
+                    format!(
+                        "the mirror of {name} has no mount point, and is no disk of a virtual machine"
+                    ),
+                    format!(
+                        "--mirror {name}:/srv/web, or --vm with <source dev='{name}'/> in its definition"
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the other nodes get copies of its data.
     pub(super) fn is_replicated(&self) -> bool {
         let has_standbys = self.agent.iter().any(|word| word == "standbys=yes");
@@ -140,6 +200,10 @@ impl Parts {
         for (index, (volume, mirror)) in self.volumes.iter().zip(&self.mirrors).enumerate() {
             let mut below = Part::new(numbered("mirror", index), "mirror", &[]);
             below.parameters.clone_from(&mirror.parameters);
+            if !volume.is_mounted() {
+                parts.push(below);
+                continue;
+            }
             let (device, at) = (
                 format!("/dev/drbd{}", mirror.minor),
                 volume.at.to_string_lossy(),
@@ -158,8 +222,9 @@ impl Parts {
     /// The file systems that this one is mounted in.
     fn mounts_above(&self, disk: &Disk) -> Vec<String> {
         let others = self.disks.iter().chain(&self.volumes).enumerate();
-        let above =
-            others.filter(|(_, other)| disk.at != other.at && disk.at.starts_with(&other.at));
+        let above = others.filter(|(_, other)| {
+            other.is_mounted() && disk.at != other.at && disk.at.starts_with(&other.at)
+        });
         above.map(|(index, _)| numbered("disk", index)).collect()
     }
 
@@ -192,7 +257,8 @@ impl Parts {
     }
 
     fn parts(&self) -> Result<Vec<Part>, Failure> {
-        let mut disks = self.disks();
+        let guest = self.guest()?;
+        let mut disks = self.disks(guest.as_ref());
         disks.extend(self.mirrored());
         let names = |parts: &[Part]| parts.iter().map(|part| part.name.clone()).collect();
         let below: Vec<String> = names(&disks);
@@ -209,13 +275,30 @@ impl Parts {
             part
         });
         disks.extend(services);
-        disks.extend(self.guest()?);
+        disks.extend(guest);
         Ok(disks)
     }
 
-    /// A guest needs only the file systems that its files are on: what it needs keeps it from moving live.
+    /// The resources that bring storage, each with its mount point or its device.
+    fn storage(&self) -> Vec<(String, PathBuf)> {
+        let all = self.disks.iter().chain(&self.volumes).enumerate();
+        let mounted = all.filter(|(_, disk)| disk.is_mounted());
+        let mounted = mounted.map(|(index, disk)| (numbered("disk", index), disk.at.clone()));
+        let raw = self.volumes.iter().zip(&self.mirrors).enumerate();
+        let raw = raw.filter(|(_, (volume, _))| !volume.is_mounted());
+        let raw = raw.map(|(index, (_, mirror))| {
+            (
+                numbered("mirror", index),
+                format!("/dev/drbd{}", mirror.minor).into(),
+            )
+        });
+        mounted.chain(raw).collect()
+    }
+
+    /// A guest needs only the resources that its storage is on: what it needs keeps it from moving
+    /// live.
     fn guest(&self) -> Result<Option<Part>, Failure> {
-        let Some((source, words)) = self.vm.split_first() else {
+        let Some(guest) = &self.guest else {
             if self.fence.is_some() && self.disks.is_empty() {
                 return Err(Failure::usage(
                     "--fence needs --disk or --vm",
@@ -224,35 +307,44 @@ impl Parts {
             }
             return Ok(None);
         };
-        let (definition, typed) = super::guest::typed(source, words)?;
+        let mut storage = self.storage();
+        storage.retain(|(_, at)| guest.definition.uses(at));
         let mut part = Part::new(GUEST.to_owned(), GUEST, &[]);
-        let disks = self.disks.iter().enumerate();
-        let disks = disks.filter(|(_, disk)| definition.uses(&disk.at));
-        let named = disks.map(|(index, disk)| (numbered("disk", index), disk.at.to_string_lossy()));
-        let (needs, within): (Vec<_>, Vec<_>) = named.unzip();
-        if !needs.is_empty() {
+        part.parameters = guest.definition.parameters();
+        part.parameters.retain(|(_, value)| !value.is_empty());
+        if !storage.is_empty() {
+            let within: Vec<_> = storage.iter().map(|(_, at)| at.to_string_lossy()).collect();
             part.parameters.push(("within".into(), within.join(",")));
         }
-        let fence = self
-            .fence
-            .iter()
-            .filter(|fence| self.disks.is_empty() || *fence == "none");
+        let fence = match &self.fence {
+            Some(fence) if self.disks.is_empty() => Some(fence.as_str()),
+            // The disks that are named are those below its file systems.
+            Some(fence) if fence.split(',').any(|one| one == "none") => {
+                vm::needs_waiver(&part.parameters.iter().cloned().collect()).then_some("none")
+            }
+            Some(_) | None => None,
+        };
         part.parameters
-            .extend(fence.map(|fence| ("fence".into(), fence.clone())));
-        part.parameters.extend(typed);
-        part.needs = needs;
+            .extend(fence.map(|fence| ("fence".into(), fence.to_owned())));
+        part.parameters.extend(guest.settings.iter().cloned());
+        part.needs = storage.into_iter().map(|(name, _)| name).collect();
         Ok(Some(part))
     }
 
-    /// A mount below another one needs that.
-    fn disks(&self) -> Vec<Part> {
+    /// A mount below another one needs that. A `none` that the guest needs is not for them.
+    fn disks(&self, guest: Option<&Part>) -> Vec<Part> {
+        let is_guests =
+            guest.is_some_and(|guest| guest.parameters.contains(&("fence".into(), "none".into())));
+        let named = self.fence.iter().flat_map(|fence| fence.split(','));
+        let named: Vec<&str> = named.filter(|one| !is_guests || *one != "none").collect();
+        let fence = Some(named.join(",")).filter(|fence| !fence.is_empty());
         let disks = self.disks.iter().enumerate();
         disks
             .map(|(index, disk)| {
                 let at = disk.at.to_string_lossy();
                 let mut parameters = vec![("disk", disk.disk.as_str()), ("at", &at)];
                 parameters.extend(self.format.as_deref().map(|format| ("format", format)));
-                parameters.extend(self.fence.as_deref().map(|fence| ("fence", fence)));
+                parameters.extend(fence.as_deref().map(|fence| ("fence", fence)));
                 let mut part = Part::new(numbered("disk", index), "filesystem", &parameters);
                 part.needs = self.mounts_above(disk);
                 part
@@ -303,7 +395,7 @@ impl Parts {
 
 #[cfg(test)]
 mod tests {
-    use super::Parts;
+    use super::{Host, Mirror, Parts};
     use clap::Parser;
 
     #[derive(Parser)]
@@ -339,6 +431,49 @@ mod tests {
             ]
         );
         assert_eq!(typed("-- sleep 1"), ["service command "]);
+    }
+
+    #[test]
+    fn a_guest_needs_the_mirror_or_the_file_system_that_it_is_on_and_no_waiver() {
+        let file = std::env::temp_dir().join(format!("qctl-mirrored-{}.xml", std::process::id()));
+        let guest_of = |mirror: &str, source: &str| {
+            let disk = format!("<devices><disk><source {source}/></disk></devices>");
+            let xml =
+                format!("<domain type='kvm'><name>web</name><memory>4096</memory>{disk}</domain>");
+            std::fs::write(&file, xml).unwrap();
+            let line =
+                Line::try_parse_from(["group", "--mirror", mirror, "--vm", file.to_str().unwrap()]);
+            let mut parts = line.unwrap().parts;
+            let (minor, parameters) = (100, Vec::new());
+            parts.mirrors = vec![Mirror { minor, parameters }];
+            parts
+                .read_guest(&Host::default())
+                .map_err(|why| why.message)?;
+            let guest = parts.guest().map_err(|why| why.message)?.unwrap();
+            let parameters = guest.parameters.into_iter().collect();
+            super::vm::check_change(None, &parameters).unwrap();
+            assert!(!parameters["definition"].contains("/dev/vg/web"));
+            Ok::<_, String>(format!(
+                "{} {}",
+                guest.needs.join(","),
+                parameters["within"]
+            ))
+        };
+        let image = "file='/srv/web/web.img'";
+        assert_eq!(
+            guest_of("/dev/vg/web:/srv/web", image).unwrap(),
+            "disk /srv/web"
+        );
+        assert_eq!(
+            guest_of("/dev/vg/web", "dev='/dev/vg/web'").unwrap(),
+            "mirror /dev/drbd100"
+        );
+        assert!(
+            guest_of("/dev/vg/web", image)
+                .unwrap_err()
+                .contains("no mount point")
+        );
+        std::fs::remove_file(&file).unwrap();
     }
 
     #[test]

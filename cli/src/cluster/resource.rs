@@ -12,6 +12,7 @@ use quorum::service::requests::{
     AddResource, ClearResource, FollowFiles, NewResource, RemoveResource, SetResource, Settings,
     StartResource, StopResource, UnfollowFiles,
 };
+use quorum_core::migration::GUEST;
 use quorum_core::views::{By, fields_of};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -231,11 +232,14 @@ impl Set {
     fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let one = find(&self.change.host, &self.resource)?;
         let (_, changed) = parted(self.settings.clone());
-        let mut parameters = one.parameters;
+        let mut parameters = one.parameters.clone();
         parameters.extend(changed);
         parameters.retain(|_, value| !value.is_empty());
-        let parameters: Vec<(String, String)> = parameters.into_iter().collect();
-        check(&self.resource, &one.kind, &parameters)?;
+        if one.kind == GUEST {
+            super::guest::check(&self.resource, Some(&one.parameters), &parameters)?;
+        } else {
+            check(&self.resource, &one.kind, &Vec::from_iter(parameters))?;
+        }
         let set = SetResource {
             group: one.group,
             resource: one.name,
@@ -252,6 +256,9 @@ pub(super) fn check(
     parameters: &[(String, String)],
 ) -> Result<(), Failure> {
     let parameters: BTreeMap<String, String> = parameters.iter().cloned().collect();
+    if kind == GUEST {
+        return super::guest::check(name, None, &parameters);
+    }
     kinds::about(kind)
         .map_err(|why| Failure::new(Exit::NoSuch, why.to_string(), "qctl resource kinds"))?;
     let checked = kinds::check(kind, &parameters);

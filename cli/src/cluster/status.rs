@@ -217,7 +217,8 @@ pub(super) fn fault(group: &Group) -> Option<&String> {
 
 /// Has it something to say although it runs? What a command says is only how it is.
 fn has_warning(resource: &Resource) -> bool {
-    resource.state == "online"
+    // A guest that is stopped can still be defined in libvirt.
+    (resource.state == "online" || resource.kind == quorum_core::migration::GUEST)
         && resource.why.is_some()
         && (resource.kind != COMMAND || by_settings(&resource.kind, &resource.parameters).is_some())
 }

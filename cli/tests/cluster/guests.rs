@@ -28,7 +28,7 @@ fn a_guest_that_no_node_could_run_is_refused_and_leaves_no_group() {
     let (file, image) = (world.file("web.xml"), world.file("missing.img"));
     let definition = format!(
         "<domain type='qemu'><name>qctl-test</name><memory>65536</memory>\
-         <devices><disk><source file='{}'/></disk></devices></domain>",
+         <devices><disk><driver cache='none'/><source file='{}'/></disk></devices></domain>",
         image.display()
     );
     std::fs::write(&file, definition).unwrap();

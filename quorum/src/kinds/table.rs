@@ -219,9 +219,12 @@ const KINDS: &[About] = &[
             needed("memory", "its memory in MiB, as in its definition"),
             optional(
                 "fence",
-                "the disks to reserve, by default its block devices; none: accept unfenced files",
+                "more disks to reserve, such as those below a volume; none: accept what cannot be reserved",
             ),
-            optional("within", "directories that file systems of its group bring"),
+            optional(
+                "within",
+                "directories and devices that other resources of its group bring",
+            ),
             optional(
                 "shared",
                 "yes: all nodes see the same files, whatever their file system is",
@@ -238,6 +241,25 @@ const KINDS: &[About] = &[
             optional(
                 "agent",
                 "yes: it has failed when its guest agent stops answering",
+            ),
+            optional("network", "the network of the cluster that migrations use"),
+            optional("bandwidth", "the limit of a migration, in MiB/s"),
+            optional("tls", "yes: migrations are encrypted"),
+            optional(
+                "on_shutdown",
+                "stop: a guest that shuts itself down stays off",
+            ),
+            optional(
+                "boot_from",
+                "the images to boot from once, when an overlay is newer than its image",
+            ),
+            optional(
+                "origin",
+                "the node whose libvirt had the guest; `group create --vm NAME` sets it",
+            ),
+            optional(
+                "adopt",
+                "the process of a running guest, while that is being handed over",
             ),
         ],
         new: Some(super::vm::new),
@@ -316,7 +338,11 @@ pub fn check(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
         parameters: parameters.clone(),
         ..Place::default()
     };
-    open(place).map(drop)
+    open(place)?;
+    if kind == quorum_core::migration::GUEST {
+        super::vm::check(parameters)?;
+    }
+    Ok(())
 }
 
 /// A command, taken apart as a shell would, without one.

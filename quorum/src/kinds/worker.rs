@@ -18,8 +18,8 @@ use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// The hidden name under which a program runs as a worker: its first argument.
@@ -37,6 +37,9 @@ pub(crate) const WHY: &str = "X_QCTL_WHY=";
 
 /// The longest text about a resource.
 pub(crate) const TEXT_MAX: usize = 400;
+
+/// Becomes readable when this process gets TERM.
+static TERM: OnceLock<UnixStream> = OnceLock::new();
 
 /// What a worker is to do.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -79,6 +82,15 @@ pub fn work(clear: bool) -> Outcome {
         mouth.tell(WHY, why);
     }
     done
+}
+
+/// Whether this worker has been asked to stop. A start that waits for a long time should give up
+/// then.
+pub(super) fn is_asked_to_stop() -> bool {
+    TERM.get().is_some_and(|term| {
+        let mut polled = [PollFd::new(term.as_fd(), PollFlags::POLLIN)];
+        poll(&mut polled, PollTimeout::ZERO) == Ok(1)
+    })
 }
 
 fn charge() -> Result<Charge, Trouble> {
@@ -160,11 +172,10 @@ impl Calls {
         let (bell, rope) = UnixStream::pair()?;
         bell.set_nonblocking(true)?;
         rope.set_nonblocking(true)?;
-        Ok(Self {
-            term: hear_term()?,
-            bell,
-            rope,
-        })
+        let term = hear_term()?;
+        // `hear_term` succeeds only once in a process.
+        let _first = TERM.set(term.try_clone()?);
+        Ok(Self { term, bell, rope })
     }
 
     fn ring(&self) -> io::Result<Ring> {

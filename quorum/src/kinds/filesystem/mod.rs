@@ -38,7 +38,7 @@ mod reserved;
 mod settings;
 mod users;
 
-pub(super) use reserved::Reserved;
+pub(super) use reserved::{Reserved, Support};
 
 use super::note::{self, Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};

@@ -101,6 +101,16 @@ impl Opened {
         Ok(can)
     }
 
+    /// Whether it has persistent reservations. A disk that does not answer is an error.
+    pub(super) fn has_reservations(&mut self) -> Result<bool, Trouble> {
+        let answer = self.send(&Verb::ReadCapabilities);
+        let says_no = matches!(&answer, Answer::Done(Reply::Capabilities(can)) if can.persistent == Support::No);
+        if says_no || matches!(answer, Answer::Unsupported) {
+            return Ok(false);
+        }
+        self.capabilities().map(|_| true)
+    }
+
     fn confused(&self) -> Trouble {
         Trouble(format!("{} answers what it was not asked", self.disk.name))
     }

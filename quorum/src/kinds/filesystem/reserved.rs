@@ -3,7 +3,20 @@
 use super::super::{Outcome, Place, Trouble};
 use super::fence::Fence;
 use super::key::Assignment;
+use super::opened::Opened;
+use scsi::disk::{OpenError, Options};
 use std::time::Duration;
+
+/// What a reservation of a block device would cover.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::kinds) enum Support {
+    /// The device.
+    Disk,
+    /// The whole disk of which it is a partition.
+    Partition,
+    /// It cannot be reserved.
+    None,
+}
 
 /// A disk that refuses every node but the one that has this assignment.
 pub(in crate::kinds) struct Reserved(Fence);
@@ -21,6 +34,27 @@ impl Reserved {
             .map_err(|_| Trouble(format!("{text:?} is no assignment of a group")))?;
         let assignment = Assignment::new(&place.cluster, &place.group, position);
         Ok(Self(Fence::new(disk.to_owned(), assignment, command_max)))
+    }
+
+    /// Asks the device whether it can be reserved. A device that does not answer is an error.
+    pub(in crate::kinds) fn support(device: &str, bound: Duration) -> Result<Support, Trouble> {
+        let options = Options {
+            bound,
+            ..Options::default()
+        };
+        match scsi::disk::open(device, &options).map(drop) {
+            Ok(()) if Opened::open(device, bound)?.has_reservations()? => Ok(Support::Disk),
+            Ok(()) | Err(OpenError::NotADisk { .. } | OpenError::NoReservations { .. }) => {
+                Ok(Support::None)
+            }
+            Err(OpenError::Partition { .. }) => Ok(Support::Partition),
+            Err(why) => Err(Trouble(why.to_string())),
+        }
+    }
+
+    /// The world-wide name of a disk, or of the disk that a partition is on.
+    pub(in crate::kinds) fn wwid(disk: &str, bound: Duration) -> Option<String> {
+        Opened::open(disk, bound).ok()?.disk.identity.wwid
     }
 
     /// Takes the disk, and aborts the writes of earlier assignments.

@@ -1,59 +1,28 @@
 //! A libvirt definition: what the cluster has to know of it, and what libvirt is given at a start.
 
-use super::xml::{self, all, attribute, child};
+use super::storage::{self, Storage};
+use super::xml::Element;
 use crate::kinds::Trouble;
 use quorum_core::views::check_name;
 use ring::digest::{SHA256, digest};
-use roxmltree::Node;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The namespace of the mark by which the cluster knows its guests.
-const MARK: &str = "urn:qctl:guest:1";
+pub(super) const MARK: &str = "urn:qctl:guest:1";
 /// A parameter has at most 4096 bytes, so a definition is stored in parts.
 const PART_BYTES: usize = 4000;
 const PARTS_MAX: usize = 12;
-/// Where libvirt keeps the state of an emulated TPM.
-const TPM_STATE: &str = "/var/lib/libvirt/swtpm";
 
 /// The definition of a guest.
 #[derive(Clone, Debug)]
 pub struct Definition {
+    pub(super) domain: Element,
     /// On one line.
     text: String,
     name: String,
     memory: u64,
     pub(super) storage: Vec<Storage>,
-    /// Files that a host needs as they are, such as the emulator and firmware.
-    pub(super) programs: Vec<PathBuf>,
-    pub(super) bridges: Vec<String>,
-    /// `kvm` or `qemu`.
-    pub(super) virtualisation: String,
-    pub(super) machine: Option<String>,
-    /// It names a CPU model, which a host may lack.
-    pub(super) has_cpu_model: bool,
-    /// A device of the host is passed through.
-    pub(super) has_host_device: bool,
-}
-
-/// Something that the guest reads or writes, and that every node has to see.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Storage {
-    pub(super) medium: Medium,
-    /// Its path, or its name on a server.
-    pub(super) name: String,
-    /// The guest writes it, and expects to be the only one that does.
-    pub(super) is_exclusive: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Medium {
-    Block,
-    File,
-    /// The folder in which libvirt keeps firmware variables or the state of a TPM.
-    State(&'static str),
-    /// A network disk or a volume of a pool, which libvirt finds.
-    Other,
 }
 
 fn wrong<T>(why: impl Into<String>) -> Result<T, Trouble> {
@@ -69,63 +38,96 @@ impl Definition {
     /// # Errors
     /// When it is none, or a cluster cannot run it.
     pub fn parse(text: &str) -> Result<Self, Trouble> {
-        let document = xml::parse(text)?;
-        let domain = document.root_element();
-        let virtualisation = domain.attribute("type").unwrap_or_default();
-        if !domain.has_tag_name("domain") || !["kvm", "qemu"].contains(&virtualisation) {
+        Self::from_domain(Element::parse(text)?)
+    }
+
+    pub(super) fn from_domain(mut domain: Element) -> Result<Self, Trouble> {
+        if domain.name != "domain" || !matches!(domain.get("type"), Some("kvm" | "qemu")) {
             return wrong("the definition is not a <domain> of the type kvm or qemu");
         }
-        let name = text_of(domain, "name").unwrap_or_default();
+        domain.edit_all(&|element| {
+            let is_mark = |one: &Element| one.namespace.as_deref() == Some(MARK);
+            element.children.retain(|one| !is_mark(one));
+        });
+        let name = domain.text_at("name").unwrap_or_default();
         check_name(name).map_err(|why| Trouble(format!("the <name> of the guest {why}")))?;
-        if domain.descendants().any(|one| one.has_attribute("passwd")) {
+        let elements = domain.descendants();
+        if elements.iter().any(|one| one.get("passwd").is_some()) {
             return wrong(
                 "the definition has the password of a display, which would be stored in the cluster's log: remove passwd= from <graphics>",
             );
         }
-        let is_kept = |one: Node<'_, '_>| one.tag_name().namespace() != Some(MARK);
-        let text = xml::write(domain, &mut |one| is_kept(one).then(String::new));
+        let text = domain.to_string();
         if text.len() > PART_BYTES * PARTS_MAX {
             let most = PART_BYTES * PARTS_MAX;
             return wrong(format!(
                 "the definition has more than {most} bytes without its comments and indentation"
             ));
         }
-        let devices = child(domain, "devices").unwrap_or(domain);
-        let os = child(domain, "os").unwrap_or(domain);
-        let programs = [
-            (devices, "emulator"),
-            (os, "loader"),
-            (os, "kernel"),
-            (os, "initrd"),
-        ];
-        let programs = programs
-            .into_iter()
-            .filter_map(|(parent, name)| text_of(parent, name));
-        let bridges =
-            all(devices, "interface").filter(|one| one.attribute("type") == Some("bridge"));
-        let bridges = bridges.filter_map(|one| attribute(one, "source", "bridge"));
-        let cpu = child(domain, "cpu")
-            .filter(|cpu| cpu.attribute("mode").is_none_or(|mode| mode == "custom"));
-        let mut storage: Vec<Storage> = all(devices, "disk").filter_map(disk).collect();
-        storage.extend(firmware_variables(os, name)?);
-        storage.extend(tpm_state(devices)?);
         Ok(Self {
             text,
             name: name.to_owned(),
-            memory: memory(domain)?,
-            storage,
-            programs: programs.map(PathBuf::from).collect(),
-            bridges: bridges.map(str::to_owned).collect(),
-            virtualisation: virtualisation.to_owned(),
-            machine: attribute(os, "type", "machine").map(str::to_owned),
-            has_cpu_model: cpu.is_some_and(|cpu| text_of(cpu, "model").is_some()),
-            has_host_device: child(devices, "hostdev").is_some(),
+            storage: storage::of_domain(&domain, name)?,
+            memory: memory(&domain)?,
+            domain,
         })
+    }
+
+    /// The XML, indented for editing.
+    #[must_use]
+    pub fn indented(&self) -> String {
+        self.domain.indented()
+    }
+
+    /// A checksum of the XML.
+    pub(super) fn checksum(&self) -> u32 {
+        crc32fast::hash(self.text.as_bytes())
+    }
+
+    /// Its devices of this kind, such as `disk`.
+    pub(super) fn devices<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Element> {
+        let devices = self.domain.at("devices").into_iter();
+        devices.flat_map(move |devices| devices.all(kind))
+    }
+
+    /// The same guest with the block device `to` wherever a disk is the block device `from`.
+    ///
+    /// # Errors
+    /// When the definition becomes too long.
+    pub fn with_device(&self, from: &str, to: &str) -> Result<Self, Trouble> {
+        let mut domain = self.domain.clone();
+        let devices = &mut domain.child_mut("devices").children;
+        let mut disks: Vec<_> = devices
+            .iter_mut()
+            .filter(|one| one.name == "disk")
+            .collect();
+        disks.retain(|disk| disk.get_at("source", "dev") == Some(from));
+        if disks.is_empty() {
+            return Ok(self.clone());
+        }
+        for disk in disks {
+            disk.child_mut("source").set("dev", Some(to));
+        }
+        Self::from_domain(domain)
+    }
+
+    /// Whether the two differ in nothing but their title, description and metadata.
+    #[must_use]
+    pub fn is_same_machine(&self, other: &Self) -> bool {
+        let machine = |definition: &Self| {
+            let mut domain = definition.domain.clone();
+            let labels = ["title", "description", "metadata"];
+            domain
+                .children
+                .retain(|one| !labels.contains(&one.name.as_str()));
+            domain
+        };
+        machine(self) == machine(other)
     }
 
     /// Whether it has an emulated TPM.
     pub(super) fn has_tpm(&self) -> bool {
-        self.storage.iter().any(|one| one.name == TPM_STATE)
+        self.devices("tpm").next().is_some()
     }
 
     /// The name of the guest.
@@ -167,7 +169,10 @@ impl Definition {
     }
 
     /// The definition in these parameters.
-    pub(super) fn of(parameters: &BTreeMap<String, String>) -> Result<Self, Trouble> {
+    ///
+    /// # Errors
+    /// When they hold none, or contradict it.
+    pub fn of(parameters: &BTreeMap<String, String>) -> Result<Self, Trouble> {
         let parts = (0..PARTS_MAX).filter_map(|index| parameters.get(&part_name(index)));
         let text: String = parts.map(String::as_str).collect();
         if text.is_empty() {
@@ -186,42 +191,56 @@ impl Definition {
     }
 
     /// Whether a part of a definition is stored under this name.
-    pub(super) fn is_part(name: &str) -> bool {
+    #[must_use]
+    pub fn is_part(name: &str) -> bool {
         (0..PARTS_MAX).any(|index| part_name(index) == name)
     }
 
-    /// What libvirt is given: the guest carries the mark of this owner, and ends when it powers off or crashes. A UUID and MAC
-    /// addresses that the definition leaves open are derived from the owner, so that they are the same on every node.
-    pub(super) fn for_libvirt(&self, owner: &str) -> Result<String, Trouble> {
-        let document = xml::parse(&self.text)?;
-        let random = |what: &str| {
-            let sum = digest(&SHA256, format!("{owner}/{}/{what}", self.name).as_bytes());
-            data_encoding::HEXLOWER.encode(&sum.as_ref()[..16])
-        };
-        let mark = format!("<qctl:guest xmlns:qctl='{MARK}' owner='{owner}'/>");
-        let mut interfaces = 0;
-        Ok(xml::write(document.root_element(), &mut |one| {
-            let lacks = |name| child(one, name).is_none();
-            let parent = one.parent_element().map(|parent| parent.tag_name().name());
-            match (parent, one.tag_name().name()) {
-                (None, _) => {
-                    let uuid = lacks("uuid").then(|| format!("<uuid>{}</uuid>", random("uuid")));
-                    let metadata =
-                        lacks("metadata").then(|| format!("<metadata>{mark}</metadata>"));
-                    Some(uuid.into_iter().chain(metadata).collect())
-                }
-                (Some("domain"), "metadata") => Some(mark.clone()),
-                (Some("domain"), "on_poweroff" | "on_crash") => None,
-                (Some("devices"), "interface") if lacks("mac") => {
-                    interfaces += 1;
-                    let digits = random(&format!("mac{interfaces}"));
-                    let (a, b, c) = (&digits[..2], &digits[2..4], &digits[4..6]);
-                    Some(format!("<mac address='52:54:00:{a}:{b}:{c}'/>"))
-                }
-                _ => Some(String::new()),
-            }
-        }))
+    /// 32 hexadecimal digits that are the same on every node.
+    fn derived(&self, owner: &str, what: &str) -> String {
+        let sum = digest(&SHA256, format!("{owner}/{}/{what}", self.name).as_bytes());
+        data_encoding::HEXLOWER.encode(&sum.as_ref()[..16])
     }
+
+    /// The UUID of the guest, as [`plain_uuid`] writes it.
+    pub(super) fn uuid(&self, owner: &str) -> String {
+        let given = self.domain.text_at("uuid");
+        given.map_or_else(|| self.derived(owner, "uuid"), plain_uuid)
+    }
+
+    /// The domain as it boots. It ends when it powers off or crashes, and not when it reboots. A
+    /// UUID and MAC addresses that the definition leaves open are derived from the owner.
+    pub(super) fn completed(&self, owner: &str) -> Element {
+        let mut domain = self.domain.clone();
+        let actions = ["on_poweroff", "on_crash", "on_reboot"];
+        domain
+            .children
+            .retain(|one| !actions.contains(&one.name.as_str()));
+        if !domain.has("uuid") {
+            domain
+                .children
+                .push(Element::with_text("uuid", &self.uuid(owner)));
+        }
+        let mut interfaces = 0;
+        for device in &mut domain.child_mut("devices").children {
+            if device.name == "interface" && !device.has("mac") {
+                interfaces += 1;
+                let digits = self.derived(owner, &format!("mac{interfaces}"));
+                let (a, b, c) = (&digits[..2], &digits[2..4], &digits[4..6]);
+                let address = format!("52:54:00:{a}:{b}:{c}");
+                device.child_mut("mac").set("address", Some(&address));
+            }
+            // No block job outlives the process.
+            device.children.retain(|one| one.name != "mirror");
+        }
+        domain
+    }
+}
+
+/// A UUID in lower case and without hyphens.
+pub(super) fn plain_uuid(text: &str) -> String {
+    let digits = text.chars().filter(char::is_ascii_hexdigit);
+    digits.map(|digit| digit.to_ascii_lowercase()).collect()
 }
 
 /// `definition`, `definition2`, `definition3`.
@@ -232,91 +251,30 @@ fn part_name(index: usize) -> String {
     }
 }
 
-fn text_of<'a>(parent: Node<'a, '_>, name: &'a str) -> Option<&'a str> {
-    let text = child(parent, name)?.text()?.trim();
-    (!text.is_empty()).then_some(text)
+/// A size of libvirt in bytes. Its unit is KiB unless one is named.
+pub(super) fn bytes(count: &str, unit: Option<&str>) -> Option<u64> {
+    let unit = unit.unwrap_or("KiB").to_ascii_lowercase();
+    let power = "bkmgt".find(unit.chars().next().unwrap_or('k'))?;
+    let base: u64 = if unit.len() == 2 { 1000 } else { 1024 };
+    let count: u64 = count.parse().ok()?;
+    count.checked_mul(base.pow(u32::try_from(power).ok()?))
 }
 
-/// In MiB, rounded up.
-fn memory(domain: Node<'_, '_>) -> Result<u64, Trouble> {
-    let unit = attribute(domain, "memory", "unit").unwrap_or("KiB");
-    let unit = unit.to_ascii_lowercase();
-    let power = "bkmgt".find(unit.chars().next().unwrap_or('k'));
-    let base: u64 = if unit.len() == 2 { 1000 } else { 1024 };
-    let mib = || {
-        let count: u64 = text_of(domain, "memory")?.parse().ok()?;
-        let bytes = count.checked_mul(base.pow(u32::try_from(power?).ok()?))?;
-        Some(bytes.div_ceil(1 << 20)).filter(|mib| (1..=1 << 30).contains(mib))
+/// In MiB, rounded up. Without `<memory>` it is the sum of the NUMA cells.
+fn memory(domain: &Element) -> Result<u64, Trouble> {
+    let cells = || {
+        let mut cells = domain.at("cpu/numa")?.all("cell");
+        cells.try_fold(0_u64, |sum, cell| {
+            sum.checked_add(bytes(cell.get("memory")?, cell.get("unit"))?)
+        })
     };
-    mib().map_or_else(
+    let all = match domain.text_at("memory") {
+        Some("0") | None => cells(),
+        Some(count) => bytes(count, domain.get_at("memory", "unit")),
+    };
+    let mib = all.map(|all| all.div_ceil(1 << 20));
+    mib.filter(|mib| (1..=1 << 30).contains(mib)).map_or_else(
         || wrong("the definition has no <memory> that a guest can have"),
         Ok,
     )
-}
-
-/// None for an empty drive.
-fn disk(disk: Node<'_, '_>) -> Option<Storage> {
-    let source = child(disk, "source")?;
-    let ways = [
-        ("dev", Medium::Block),
-        ("file", Medium::File),
-        ("dir", Medium::File),
-        ("name", Medium::Other),
-        ("volume", Medium::Other),
-        ("type", Medium::Other),
-    ];
-    let mut ways = ways.into_iter();
-    let (name, medium) = ways.find_map(|(way, medium)| Some((source.attribute(way)?, medium)))?;
-    let is_shared = ["readonly", "shareable"]
-        .iter()
-        .any(|flag| child(disk, flag).is_some());
-    Some(Storage {
-        medium,
-        name: name.to_owned(),
-        is_exclusive: !is_shared && disk.attribute("device") != Some("cdrom"),
-    })
-}
-
-fn firmware_variables(os: Node<'_, '_>, guest: &str) -> Result<Option<Storage>, Trouble> {
-    let loader = |name| attribute(os, "loader", name);
-    let is_efi = os.attribute("firmware") == Some("efi") || loader("type") == Some("pflash");
-    let source = || attribute(child(os, "nvram")?, "source", "file");
-    match text_of(os, "nvram").or_else(source) {
-        Some(file) => Ok(Some(Storage {
-            medium: Medium::State("the firmware variables"),
-            name: Path::new(file)
-                .parent()
-                .unwrap_or(Path::new("/"))
-                .display()
-                .to_string(),
-            is_exclusive: true,
-        })),
-        None if is_efi && loader("stateless") != Some("yes") => wrong(format!(
-            "libvirt would keep the firmware variables of {guest} on one host, and a failover would lose them: \
-             name a file on shared storage in <os>, as <nvram>/srv/vm/{guest}_VARS.fd</nvram>"
-        )),
-        None => Ok(None),
-    }
-}
-
-fn tpm_state(devices: Node<'_, '_>) -> Result<Option<Storage>, Trouble> {
-    let Some(backend) = child(devices, "tpm").and_then(|tpm| child(tpm, "backend")) else {
-        return Ok(None);
-    };
-    if backend.attribute("type") != Some("emulator") {
-        return wrong(
-            "the guest uses a TPM of one host, which no other node has: use <backend type='emulator'>",
-        );
-    }
-    if backend.attribute("persistent_state") != Some("yes") {
-        return wrong(format!(
-            "libvirt would delete the state of the TPM whenever the guest stops: \
-             add persistent_state='yes' to its <backend>, and mount shared storage on {TPM_STATE}"
-        ));
-    }
-    Ok(Some(Storage {
-        medium: Medium::State("the state of the TPM"),
-        name: TPM_STATE.to_owned(),
-        is_exclusive: true,
-    }))
 }

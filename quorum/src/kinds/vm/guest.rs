@@ -1,13 +1,22 @@
 //! The resource: starts or continues the guest, checks it, and ends it.
 
 use super::Machine;
+use super::census::Census;
+use super::definition::{Definition, MARK};
+use super::fence::COMMAND_MAX;
+use super::images;
 use super::notes::Holder;
 use super::qemu::{Status, wait};
+use super::running::Running;
+use super::settings::Settings;
 use super::virsh::{HERE, INPUT, Virsh};
+use super::xml::Element;
 use crate::host::now;
 use crate::kinds::filesystem::Reserved;
+use crate::kinds::worker::is_asked_to_stop;
 use crate::kinds::{Kind, Outcome, Ring, Trouble};
 use quorum_core::Instant;
+use quorum_core::guest::boot_digest;
 use quorum_core::migration::{CONTINUES, Verdict};
 use std::thread::{Builder, sleep};
 use std::time::{Duration, SystemTime};
@@ -15,7 +24,6 @@ use std::time::{Duration, SystemTime};
 /// How a guest's remark begins after a live migration.
 pub const MOVED_LIVE: &str = "moved here live";
 
-const COMMAND_MAX: Duration = Duration::from_secs(10);
 const COMMAND_OF_MONITOR_MAX: Duration = Duration::from_millis(800);
 /// libvirt may have to clear the whole memory of a guest first.
 const CREATE_MAX: Duration = Duration::from_mins(10);
@@ -25,6 +33,14 @@ const ASK_AGAIN: Duration = Duration::from_secs(5);
 const WATCH: Duration = Duration::from_millis(200);
 /// The downtime of a migration is shown for this long.
 const ARRIVAL_SHOWN: Duration = Duration::from_mins(1);
+/// The interval at which a boot looks again at what it waits for.
+const BOOT_AGAIN: Duration = Duration::from_secs(1);
+/// The interval between boots while a lock is held that only a boot can see.
+const LOCK_AGAIN: Duration = Duration::from_secs(5);
+/// libvirt logs the reason for which a guest has ended a moment after its process is gone.
+const REASON_MAX: Duration = Duration::from_secs(2);
+/// The time in which another node reports a guest that was migrated to it by hand.
+const REPORT_MAX: Duration = Duration::from_secs(2);
 /// An agent that has answered before may miss this many thorough checks in a row.
 const AGENT_MISSES_MAX: u32 = 2;
 
@@ -41,6 +57,8 @@ pub(super) struct Guest {
     arrival: Option<(String, Instant)>,
     /// None until its agent has answered once.
     agent_misses: Option<u32>,
+    /// It has shut itself down, and the service is to stop its group.
+    is_off: bool,
 }
 
 impl Machine {
@@ -53,6 +71,12 @@ impl Machine {
         };
         let resume = || self.virsh.on_guest("resume", &[]).map(drop);
         resume().or_else(|_| if runs() { Ok(()) } else { resume() })
+    }
+
+    /// Whether libvirt answers, and has no job on the guest that a request would wait for.
+    fn is_idle_in_libvirt(&self) -> bool {
+        let control = self.virsh.on_guest("domcontrol", &[]);
+        control.is_ok_and(|state| state.trim() == "ok")
     }
 
     /// Kills the group's guest on this host, and has libvirt forget it.
@@ -79,6 +103,7 @@ impl Guest {
             pause: None,
             arrival: None,
             agent_misses: None,
+            is_off: false,
         }
     }
 
@@ -87,8 +112,58 @@ impl Guest {
         command_max: Duration,
         mut act: impl FnMut(&Reserved) -> Outcome,
     ) -> Outcome {
-        let mut disks = self.machine.settings.reserved.iter();
-        disks.try_for_each(|disk| act(&Reserved::new(&self.machine.place, disk, command_max)?))
+        let Machine { place, notes, .. } = &self.machine;
+        let disks = notes.reserved(&place.assignment).unwrap_or_default();
+        let mut disks = disks.iter();
+        disks.try_for_each(|disk| act(&Reserved::new(place, disk, command_max)?))
+    }
+
+    fn take_disks(&self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let machine = &self.machine;
+        let disks = machine.disks_to_reserve()?;
+        machine
+            .notes
+            .note_reserved(&machine.place.assignment, &disks)?;
+        self.with_disks(COMMAND_MAX, |disk| disk.take(say))
+    }
+
+    /// Takes the parameters that have changed without a restart. Returns the stored definition.
+    fn refresh(&mut self) -> Result<Definition, Trouble> {
+        let machine = &mut self.machine;
+        let Some(current) = machine.notes.current(&machine.place) else {
+            return Definition::of(&machine.place.parameters);
+        };
+        machine.settings = Settings::new(&current.stored)?;
+        let followed = Definition::parse(&current.definition)?;
+        Ok(std::mem::replace(
+            &mut machine.settings.definition,
+            followed,
+        ))
+    }
+
+    /// The mark of a new boot. Where the guest differs from the stored definition, its node records
+    /// that.
+    fn mark(&self, name: &str, stored: &Definition) -> Element {
+        let Machine { place, qemu, .. } = &self.machine;
+        let at = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let boot = format!("{}-{:x}", place.assignment, at.as_micros());
+        let running = Running::of(stored, &qemu.owner, boot, boot_digest(&place.parameters));
+        Element::new(
+            name,
+            &[("owner", &qemu.owner), ("running", &running.text())],
+        )
+    }
+
+    /// Takes over the running guest that an operator has handed over. If that fails, it runs on.
+    fn adopt(&self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let machine = &self.machine;
+        self.take_disks(say)?;
+        let mark = self.mark("guest", &machine.settings.definition).to_string();
+        let options = ["--live", "--uri", MARK, "--key", "qctl", "--set", &mark];
+        // Until it has the mark, the holder neither freezes nor kills it.
+        machine.notes.hold(&self.holder)?;
+        let marked = machine.virsh.on_guest("metadata", &options).map(drop);
+        marked.or_else(|why| machine.qemu.status().map(drop).ok_or(why))
     }
 
     /// Whether the complete, paused copy is here that the log says this assignment continues from.
@@ -107,7 +182,7 @@ impl Guest {
         let machine = &self.machine;
         let arrived_at = machine.qemu.changed_at();
         // If this fails the copy is still its side's, and the next start tries again.
-        self.with_disks(COMMAND_MAX, |disk| disk.take(say))?;
+        self.take_disks(say)?;
         machine.notes.hold(&self.holder)?;
         machine.qemu.thaw()?;
         machine.resume()?;
@@ -131,22 +206,88 @@ impl Guest {
         Ok(())
     }
 
+    /// Boots as soon as no other process has the guest or its images. Waiting is no failure.
     fn boot(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+        let began = now();
+        while let Some((obstacle, pause)) = self.try_boot(say)? {
+            let seconds = now().saturating_since(began).as_secs();
+            say(&format!("waiting for {seconds} s: {obstacle}"));
+            if wait(pause, is_asked_to_stop) {
+                return Err(Trouble(obstacle));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what the boot has to wait for, and when to try again.
+    fn try_boot(
+        &mut self,
+        say: &mut dyn FnMut(&str),
+    ) -> Result<Option<(String, Duration)>, Trouble> {
+        let _alone = self.machine.notes.lock()?;
+        if let Some(foreign) = Census::take().foreign(&self.machine) {
+            return Ok(Some((foreign, BOOT_AGAIN)));
+        }
+        let stored = self.refresh()?;
+        let machine = &mut self.machine;
+        if !machine.notes.is_held_by(&self.holder) || machine.qemu.pid().is_some() {
+            machine.notes.hold(&self.holder)?;
+            // A copy that no record names has old memory.
+            machine.remove()?;
+        }
+        let locked = "is locked, probably by the host that has lost the guest";
+        if let Some(image) = images::locked(&machine.settings.definition) {
+            return Ok(Some((format!("{image} {locked}"), BOOT_AGAIN)));
+        }
+        self.is_unfit = true;
+        let Machine {
+            place, settings, ..
+        } = machine;
+        let resource = format!("{}.{}", place.group, place.resource);
+        settings.definition =
+            images::for_boot(&settings.definition, &settings.boot_from, &resource)?;
+        self.machine.fits()?;
+        self.is_unfit = false;
+        self.take_disks(say)?;
+
         let machine = &self.machine;
-        machine.fits().inspect_err(|_| self.is_unfit = true)?;
-        machine.notes.hold(&self.holder)?;
-        // A copy that no record names has old memory.
-        machine.remove()?;
-        self.with_disks(COMMAND_MAX, |disk| disk.take(say))?;
-        let xml = machine
-            .settings
-            .definition
-            .for_libvirt(&machine.qemu.owner)?;
+        let definition = &machine.settings.definition;
+        let mut domain = definition.completed(&machine.qemu.owner);
+        let mut mark = self.mark("qctl:guest", &stored);
+        mark.set("xmlns:qctl", Some(MARK));
+        domain.child_mut("metadata").children.push(mark);
         say("libvirt is creating the guest");
-        machine
+        let words = ["create", INPUT, "--paused"];
+        match machine
             .virsh
-            .run(HERE, &["create", INPUT, "--paused"], &xml, CREATE_MAX)?;
-        machine.resume()
+            .run(HERE, &words, &domain.to_string(), CREATE_MAX)
+        {
+            Ok(_) => machine.resume().map(|()| None),
+            Err(why) if images::is_lock_error(definition, &why.0) => {
+                Ok(Some((format!("an image {locked}: {why}"), LOCK_AGAIN)))
+            }
+            Err(why) => Err(why),
+        }
+    }
+
+    /// The guest's process has gone.
+    fn check_end(&mut self) -> Outcome {
+        let machine = &self.machine;
+        let reason = || machine.qemu.ended_for(self.log_length);
+        wait(REASON_MAX, || reason().is_some());
+        Err(Trouble(match reason().as_deref() {
+            Some("shutdown") if machine.settings.stays_off => {
+                self.is_off = true;
+                return machine.notes.note_off(Some(&machine.place.assignment));
+            }
+            Some("shutdown") => "the guest has shut itself down".to_owned(),
+            Some("crashed") | None => "the guest has crashed, or its process was killed".to_owned(),
+            Some("migrated") => {
+                sleep(REPORT_MAX);
+                "the guest was migrated by hand".to_owned()
+            }
+            Some(reason) => format!("libvirt has ended the guest ({reason})"),
+        }))
     }
 
     /// Has the worker check at once when libvirt records a change or the process ends.
@@ -208,7 +349,7 @@ impl Guest {
         ) {
             (Ok(_), misses) => *misses = Some(0),
             // An error of libvirt itself says nothing about the guest.
-            (Err(why), Some(misses)) if why.0.contains("agent") => {
+            (Err(why), Some(misses)) if self.machine.is_idle_in_libvirt() => {
                 *misses += 1;
                 if *misses > AGENT_MISSES_MAX {
                     return Err(Trouble(format!(
@@ -236,11 +377,20 @@ impl Kind for Guest {
     }
 
     fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        let _alone = self.machine.notes.lock()?;
-        self.machine.notes.forget_departure();
+        let alone = self.machine.notes.lock()?;
+        let machine = &self.machine;
+        machine.notes.forget_departure();
+        machine.notes.note_off(None)?;
         if self.has_copy() {
             self.continue_copy(say)?;
+        } else if machine
+            .qemu
+            .pid()
+            .is_some_and(|pid| machine.is_to_adopt(pid))
+        {
+            self.adopt(say)?;
         } else {
+            drop(alone);
             self.boot(say)?;
         }
         self.log_length = self.machine.qemu.log_length();
@@ -258,15 +408,15 @@ impl Kind for Guest {
         if let Some(None | Some(Verdict::Left | Verdict::Stands(_))) = self.migration() {
             return Ok(());
         }
+        if thorough || status.is_none() {
+            self.refresh()?;
+        }
         let Some(status) = status else {
-            let reason = self.machine.qemu.ended_for(self.log_length);
-            return Err(Trouble(match reason.as_deref() {
-                Some("shutdown") => "the guest has shut itself down".to_owned(),
-                Some("crashed") | None => {
-                    "the guest has crashed, or its process was killed".to_owned()
-                }
-                Some(reason) => format!("libvirt has ended the guest ({reason})"),
-            }));
+            return if self.is_off {
+                Ok(())
+            } else {
+                self.check_end()
+            };
         };
         match status.state.as_str() {
             "paused" => self.check_pause(&status)?,
@@ -280,10 +430,14 @@ impl Kind for Guest {
         if !thorough {
             return Ok(());
         }
+        let _alone = self.machine.notes.lock()?;
         self.with_disks(COMMAND_MAX, Reserved::keep)
     }
 
     fn remark(&self) -> Option<String> {
+        if self.is_off {
+            return Some("the guest has shut itself down, and stays off".to_owned());
+        }
         let arrival = self.arrival.iter().find(|(_, until)| now() < *until);
         self.pause.clone().or(arrival.map(|(text, _)| text.clone()))
     }

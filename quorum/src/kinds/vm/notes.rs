@@ -1,13 +1,16 @@
 //! What the workers of one guest share on this host. A reboot removes the notes together with the guest.
 
 use crate::host::confined_runtime_dir;
-use crate::kinds::{Outcome, Trouble};
+use crate::kinds::{Outcome, Place, Trouble};
+use quorum_core::guest::digest;
 use quorum_core::ids::Position;
 use quorum_core::migration::Verdict;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::fs::{File, create_dir_all, read, remove_file, rename, write};
+use std::collections::BTreeMap;
+use std::fs::{File, create_dir_all, metadata, read, remove_file, rename, write};
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 /// Who may freeze, thaw and kill the guest's process here.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -38,20 +41,34 @@ pub(super) struct Sent {
     pub(super) verdict: Option<String>,
 }
 
+/// The newest parameters of the guest. Those of a worker are from the moment of its start.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Current {
+    pub(super) assignment: String,
+    /// The digests of the parameters that these replace without a restart.
+    pub(super) versions: Vec<String>,
+    /// As the database has them.
+    pub(super) stored: BTreeMap<String, String>,
+    /// With the changes of the guest that the database does not have yet.
+    pub(super) definition: String,
+}
+
 #[derive(Clone)]
 pub(super) struct Notes {
+    pub(super) folder: PathBuf,
     guest: String,
 }
 
 impl Notes {
     pub(super) fn new(guest: &str) -> Self {
         Self {
+            folder: confined_runtime_dir().join("guests"),
             guest: guest.to_owned(),
         }
     }
 
     fn path(&self, what: &str) -> PathBuf {
-        confined_runtime_dir().join(format!("guests/{}.{what}", self.guest))
+        self.folder.join(format!("{}.{what}", self.guest))
     }
 
     fn with<T>(
@@ -101,7 +118,45 @@ impl Notes {
     }
 
     pub(super) fn let_go(&self) {
+        // Without this note a late copy is reported as a guest that was started by hand.
+        let _reported_then = self.put("let-go", &());
         let _was_gone = remove_file(self.path("holder"));
+    }
+
+    /// When the last holder has let go.
+    pub(super) fn let_go_at(&self) -> Option<SystemTime> {
+        metadata(self.path("let-go")).ok()?.modified().ok()
+    }
+
+    /// What has replaced the parameters of this place, if anything has.
+    pub(super) fn current(&self, place: &Place) -> Option<Current> {
+        self.get("current").filter(|current: &Current| {
+            current.assignment == place.assignment
+                && current.versions.contains(&digest(&place.parameters))
+        })
+    }
+
+    pub(super) fn note_current(&self, current: &Current) -> Outcome {
+        self.put("current", current)
+    }
+
+    /// The disks that are reserved under this assignment. Changing them needs the lock.
+    pub(super) fn reserved(&self, assignment: &str) -> Option<Vec<String>> {
+        let (of, disks): (String, _) = self.get("reserved")?;
+        (of == assignment).then_some(disks)
+    }
+
+    pub(super) fn note_reserved(&self, assignment: &str, disks: &[String]) -> Outcome {
+        self.put("reserved", &(assignment, disks))
+    }
+
+    /// The guest has shut itself down under this assignment, and is to stay off.
+    pub(super) fn is_off(&self, assignment: &str) -> bool {
+        self.get::<String>("off").as_deref() == Some(assignment)
+    }
+
+    pub(super) fn note_off(&self, assignment: Option<&str>) -> Outcome {
+        self.put("off", &assignment)
     }
 
     pub(super) fn sent(&self) -> Option<Sent> {

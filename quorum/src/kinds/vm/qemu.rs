@@ -1,5 +1,6 @@
 //! The process of a guest. It is found by libvirt's files, because it has to be frozen in time even if libvirt hangs.
 
+use super::xml::Element;
 use crate::host::now;
 use crate::keeper::Cgroup;
 use crate::kinds::{Outcome, Trouble};
@@ -11,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-const RUNNING: &str = "/run/libvirt/qemu";
+/// libvirt's records of running guests.
+pub(crate) const RUNNING: &str = "/run/libvirt/qemu";
 const LOGS: &str = "/var/log/libvirt/qemu";
 /// A monitor gives up on a freeze after a second.
 const FREEZE_MAX: Duration = Duration::from_millis(700);
@@ -56,7 +58,8 @@ impl Qemu {
     pub(super) fn pid(&self) -> Option<Pid> {
         let pid: i32 = read_to_string(self.file("pid")).ok()?.trim().parse().ok()?;
         let arguments = read(format!("/proc/{pid}/cmdline")).ok()?;
-        let name = format!("guest={}", self.name);
+        // Only a guest that is not the cluster's can have a comma in its name.
+        let name = format!("guest={}", self.name.split(',').next()?);
         let mut options = arguments.split(|byte| matches!(byte, 0 | b','));
         (pid > 1 && options.any(|one| one == name.as_bytes())).then_some(Pid::from_raw(pid))
     }
@@ -84,6 +87,27 @@ impl Qemu {
     pub(super) fn status(&self) -> Option<Status> {
         self.pid()?;
         self.recorded().filter(|status| status.is_ours)
+    }
+
+    /// The `<domain>` in libvirt's record, if that has the group's mark.
+    pub(super) fn domain(&self) -> Result<Option<Element>, Trouble> {
+        let Ok(text) = read_to_string(self.file("xml")) else {
+            return Ok(None);
+        };
+        let mut children = Element::parse(&text)?.children.into_iter();
+        let domain = children.find(|one| one.name == "domain");
+        Ok(domain.filter(|domain| {
+            let mut marks = domain
+                .at("metadata")
+                .into_iter()
+                .flat_map(|all| &all.children);
+            marks.any(|mark| mark.get("owner") == Some(&self.owner))
+        }))
+    }
+
+    /// When its process was started.
+    pub(super) fn started_at(&self) -> Option<SystemTime> {
+        metadata(self.file("pid")).ok()?.modified().ok()
     }
 
     /// When libvirt last recorded a change.
@@ -168,14 +192,21 @@ impl Qemu {
         let mut bytes = Vec::new();
         file.take(LOG_BYTES).read_to_end(&mut bytes).ok()?;
         let text = String::from_utf8_lossy(&bytes);
-        let mut lines = text.lines().rev();
-        lines.find_map(|line| {
-            Some(
-                line.split_once("+0000: shutting down, reason=")?
-                    .1
-                    .to_owned(),
-            )
-        })
+        let (before, rest) = text.rsplit_once("+0000: shutting down, reason=")?;
+        let reason = rest.lines().next()?;
+        // libvirt takes a signal to QEMU for a shutdown of the guest.
+        let was_killed = before
+            .lines()
+            .rev()
+            .take(2)
+            .any(|line| line.contains("terminating on signal"));
+        let is_by_libvirt = before
+            .lines()
+            .rev()
+            .take(2)
+            .any(|line| line.ends_with("libvirtd)") || line.ends_with("virtqemud)"));
+        let is_crash = reason == "shutdown" && was_killed && !is_by_libvirt;
+        Some(if is_crash { "crashed" } else { reason }.to_owned())
     }
 }
 

@@ -128,9 +128,19 @@ impl Machine {
             format!("tcp://{}", self.target_address()),
         );
         let within = self.settings.migration_max + ABORT_MAX;
+        let bandwidth = self.settings.bandwidth.map(|limit| limit.to_string());
+        let tls = self
+            .settings
+            .has_tls
+            .then(|| self.parameter(TARGET).to_owned());
         move || {
             let mut options = vec!["--live", "--suspend", "--abort-on-error", "--auto-converge"];
             options.extend(["--desturi", &uri, "--migrateuri", &stream]);
+            options.extend(bandwidth.iter().flat_map(|limit| ["--bandwidth", limit]));
+            options.extend(
+                tls.iter()
+                    .flat_map(|node| ["--tls", "--tls-destination", node]),
+            );
             options.extend(is_shared.then_some("--unsafe"));
             let _has_left = news.send(News::Ended(
                 virsh.on_guest_within("migrate", &options, within),

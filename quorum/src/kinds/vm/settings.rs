@@ -1,15 +1,16 @@
 //! The parameters of a guest, checked without a look at the host.
 
-use super::definition::{Definition, Medium, Storage};
+use super::definition::Definition;
+use super::storage::Storage;
 use crate::kinds::Trouble;
-use quorum_core::migration::{ADDRESS, ASSIGNMENT, CONTINUES, TARGET};
+use quorum_core::guest::{ADOPT, BOOT_FROM, NETWORK, ORIGIN, STRICT};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const URI: &str = "qemu+ssh://{address}/system?no_tty=1";
 const MIGRATE_S: u64 = 1800;
-const PARAMETERS: [&str; 9] = [
+const PARAMETERS: [&str; 16] = [
     "name",
     "memory",
     "fence",
@@ -18,24 +19,42 @@ const PARAMETERS: [&str; 9] = [
     "live",
     "uri",
     "migrate_s",
+    NETWORK,
+    "bandwidth",
+    "tls",
     "agent",
+    "on_shutdown",
+    BOOT_FROM,
+    ORIGIN,
+    ADOPT,
 ];
-/// Names that a kernel gives in the order in which it finds disks.
-const PASSING_NAMES: [&str; 5] = ["/dev/sd", "/dev/vd", "/dev/xvd", "/dev/nvme", "/dev/dm-"];
 
 /// The parameters, checked.
+#[derive(Clone)]
 pub(super) struct Settings {
     pub(super) definition: Definition,
-    /// The disks that are reserved for the assignment.
-    pub(super) reserved: Vec<String>,
-    /// The directories that file systems of the group bring.
+    /// The disks that the operator has named to be reserved.
+    pub(super) named: Vec<String>,
+    /// The operator accepts storage that cannot be reserved.
+    pub(super) is_waived: bool,
+    /// False for a guest that keeps the rules of version 0.1.2.
+    pub(super) is_strict: bool,
+    /// The directories and devices that other resources of the group bring.
     within: Vec<PathBuf>,
     /// The operator confirms that all nodes see the same files, whatever their file system is.
     pub(super) is_shared: bool,
+    pub(super) is_live: bool,
     pub(super) asks_agent: bool,
+    /// A guest that shuts itself down stays off.
+    pub(super) stays_off: bool,
+    /// The images that the operator has chosen for the next boot.
+    pub(super) boot_from: Vec<String>,
     /// libvirt on the target, with `{address}` and `{node}` still to be replaced.
     pub(super) uri: String,
     pub(super) migration_max: Duration,
+    /// In MiB/s.
+    pub(super) bandwidth: Option<u64>,
+    pub(super) has_tls: bool,
 }
 
 fn wrong<T>(why: String) -> Result<T, Trouble> {
@@ -45,8 +64,7 @@ fn wrong<T>(why: String) -> Result<T, Trouble> {
 impl Settings {
     pub(super) fn new(parameters: &BTreeMap<String, String>) -> Result<Self, Trouble> {
         let is_known = |name: &str| {
-            let of_cluster = [ADDRESS, ASSIGNMENT, CONTINUES, TARGET];
-            PARAMETERS.contains(&name) || of_cluster.contains(&name) || Definition::is_part(name)
+            PARAMETERS.contains(&name) || name.starts_with("qctl-") || Definition::is_part(name)
         };
         if let Some(other) = parameters.keys().find(|name| !is_known(name)) {
             let known = PARAMETERS.join(", ");
@@ -55,88 +73,71 @@ impl Settings {
             ));
         }
         let given = |name: &str| parameters.get(name).map(String::as_str);
-        let flag = |name: &str, default| match given(name) {
+        let choice = |name: &str, [on, off]: [&str; 2], default| match given(name) {
             None => Ok(default),
-            Some(word @ ("yes" | "no")) => Ok(word == "yes"),
-            Some(other) => wrong(format!("{name} is {other:?}, and can be yes or no")),
+            Some(word) if word == on || word == off => Ok(word == on),
+            Some(other) => wrong(format!("{name} is {other:?}, and can be {on} or {off}")),
+        };
+        let flag = |name, default| choice(name, ["yes", "no"], default);
+        let number = |name: &str, unit: &str, most: u64| {
+            let number = given(name).map(|text| {
+                let number = text
+                    .parse()
+                    .ok()
+                    .filter(|number| (1..=most).contains(number));
+                number.ok_or_else(|| {
+                    Trouble(format!("{name} is a number of {unit} from 1 to {most}"))
+                })
+            });
+            number.transpose()
         };
         let list = |name| {
             let all = given(name).unwrap_or_default().split(',').map(str::trim);
             all.filter(|one| !one.is_empty())
         };
         let definition = Definition::of(parameters)?;
-        if flag("live", true)? && definition.has_host_device {
-            return wrong("a guest with a <hostdev> cannot move while it runs: add live=no".into());
-        }
         let uri = given("uri").unwrap_or(URI);
         if !uri.starts_with("qemu") || !uri.contains("{address}") && !uri.contains("{node}") {
             return wrong(format!(
                 "uri is {uri:?}, and has to lead to libvirt on {{address}} or {{node}}, as {URI} does"
             ));
         }
-        let seconds = given("migrate_s").map_or(Some(MIGRATE_S), |text| text.parse().ok());
-        let Some(seconds) = seconds.filter(|seconds| (1..=86_400).contains(seconds)) else {
-            return wrong("migrate_s is a number of seconds from 1 to 86400".into());
-        };
-        let mut settings = Self {
+        if let Some(path) = list(BOOT_FROM).find(|path| !path.starts_with('/')) {
+            return wrong(format!(
+                "{BOOT_FROM} needs the absolute path of an image, not {path:?}"
+            ));
+        }
+        let seconds = number("migrate_s", "seconds", 86_400)?;
+        Ok(Self {
             definition,
-            reserved: list("fence")
+            named: list("fence")
                 .filter(|disk| *disk != "none")
                 .map(str::to_owned)
                 .collect(),
+            is_waived: list("fence").any(|disk| disk == "none"),
+            is_strict: parameters.contains_key(STRICT),
             within: list("within").map(PathBuf::from).collect(),
             is_shared: flag("shared", false)?,
+            is_live: flag("live", true)?,
             asks_agent: flag("agent", false)?,
+            stays_off: choice("on_shutdown", ["stop", "restart"], false)?,
+            boot_from: list(BOOT_FROM).map(str::to_owned).collect(),
             uri: uri.to_owned(),
-            migration_max: Duration::from_secs(seconds),
-        };
-        settings.fence(
-            list("fence").next().is_none(),
-            list("fence").any(|disk| disk == "none"),
-        )?;
-        Ok(settings)
+            migration_max: Duration::from_secs(seconds.unwrap_or(MIGRATE_S)),
+            bandwidth: number("bandwidth", "MiB/s", 1 << 20)?,
+            has_tls: flag("tls", false)?,
+        })
+    }
+
+    /// Whether another resource of the group brings this, and fences it.
+    pub(super) fn is_brought(&self, name: &str) -> bool {
+        self.within.iter().any(|at| Path::new(name).starts_with(at))
     }
 
     /// What the guest uses, except for what its group brings.
     pub(super) fn storage(&self) -> impl Iterator<Item = &Storage> {
-        let is_brought = |one: &Storage| {
-            self.within
-                .iter()
-                .any(|at| Path::new(&one.name).starts_with(at))
-        };
         let all = self.definition.storage.iter();
-        all.filter(move |one| !is_brought(one))
-    }
-
-    /// Everything that the guest writes is reserved, or the operator has accepted that it is not.
-    fn fence(&mut self, reserves_own: bool, is_waived: bool) -> Result<(), Trouble> {
-        let mut own = Vec::new();
-        for one in self.storage().filter(|one| one.is_exclusive) {
-            let name = &one.name;
-            match one.medium {
-                Medium::Block
-                    if PASSING_NAMES
-                        .iter()
-                        .any(|passing| name.starts_with(passing)) =>
-                {
-                    return wrong(format!(
-                        "{name} is another disk on the next node, or after the next boot: use its name in /dev/disk/by-id"
-                    ));
-                }
-                Medium::Block => own.push(name.clone()),
-                Medium::File | Medium::State(_) | Medium::Other if is_waived => {}
-                Medium::File | Medium::State(_) | Medium::Other => {
-                    return wrong(format!(
-                        "{name} cannot be reserved, so a host that wakes from a stall could write to it for a moment \
-                         while the guest runs elsewhere. To accept that: --fence none"
-                    ));
-                }
-            }
-        }
-        if reserves_own {
-            self.reserved = own;
-        }
-        Ok(())
+        all.filter(|one| !self.is_brought(&one.name))
     }
 }
 

@@ -1,11 +1,13 @@
 //! The steps of a live migration. Each is a worker that is online when it has its verdict, which is its remark.
 
 use super::Machine;
+use super::census::Census;
 use super::notes::Holder;
-use super::virsh::{ANSWER_MAX, HERE, INPUT};
-use super::xml::{self, attribute, child};
+use super::virsh::{ANSWER_MAX, HERE, INPUT, compares_cpus};
+use super::xml::Element;
 use crate::kinds::standby::tool;
 use crate::kinds::{Kind, Outcome, Trouble};
+use quorum_core::guest::NETWORK;
 use quorum_core::migration::{ADDRESS, Step, TARGET, Verdict};
 use std::net::Ipv6Addr;
 
@@ -51,6 +53,9 @@ impl Machine {
         {
             return Ok(());
         }
+        if let Some(foreign) = Census::take().foreign(self) {
+            return Err(Trouble(foreign));
+        }
         self.fits()?;
         self.can_hand_over_tpm()?;
         self.notes.hold(&own)?;
@@ -85,22 +90,34 @@ impl Machine {
             None => return Err(Trouble("the guest does not run".into())),
         }
         self.can_hand_over_tpm()?;
-        let text = self.virsh.on_guest("dumpxml", &["--migratable"])?;
-        let document = xml::parse(&text)?;
-        let domain = document.root_element();
-        let uri = self.target_uri();
-        let compared = match attribute(domain, "cpu", "mode") {
-            Some("custom") => {
-                let machine = child(domain, "os").and_then(|os| attribute(os, "type", "machine"));
-                let kind = &self.settings.definition.virtualisation;
-                self.virsh.has_cpu(&uri, &text, kind, machine)
-            }
-            Some("host-passthrough") => {
+        let (name, uri) = (self.settings.definition.name(), self.target_uri());
+        if self.parameter(ADDRESS).is_empty() {
+            let (to, network) = (self.parameter(TARGET), self.parameter(NETWORK));
+            return Err(Trouble(format!(
+                "{to} has no address in the network {network}: qctl node set {to} addresses=…"
+            )));
+        }
+        if let Some(snapshot) = self.virsh.snapshots()?.first() {
+            return Err(Trouble(format!(
+                "libvirt moves no guest whose snapshots it knows: virsh snapshot-delete {name} {snapshot} --metadata"
+            )));
+        }
+        // This has the features that the guest sees. `--migratable` has those that it was defined
+        // with.
+        let domain = Element::parse(&self.virsh.on_guest("dumpxml", &[])?)?;
+        if domain.descendants().iter().any(|one| one.name == "mirror") {
+            return Err(Trouble(format!(
+                "the guest has a block job: finish or abort it with virsh blockjob {name}"
+            )));
+        }
+        let compared = match domain.get_at("cpu", "mode") {
+            Some("custom") => self.virsh.has_cpu(&uri, &domain),
+            Some("host-passthrough") if compares_cpus(&domain) => {
                 let host = self.virsh.run(HERE, &["capabilities"], "", ANSWER_MAX)?;
-                self.virsh
-                    .compare(&uri, &["cpu-compare", INPUT, "--error"], &host)
+                let words = ["cpu-compare", INPUT, "--error"];
+                self.virsh.run(&uri, &words, &host, ANSWER_MAX).map(drop)
             }
-            _ => self.virsh.run(&uri, &["version"], "", ANSWER_MAX).map(drop),
+            _ => self.virsh.has_machine(&uri, &domain),
         };
         compared.map_err(|why| Trouble(format!("{uri}: {why}")))
     }

@@ -1,5 +1,6 @@
 //! What libvirt is asked to do, through its own client.
 
+use super::xml::Element;
 use crate::kinds::errand::{Errand, Heard, Sign};
 use crate::kinds::{Outcome, Place, Trouble};
 use std::ffi::OsStr;
@@ -78,35 +79,39 @@ impl Virsh {
         self.run(HERE, &words, "", within)
     }
 
-    /// Checks that the hypervisor at `uri` has the CPU and the machine type of this definition.
-    pub(super) fn has_cpu(
-        &self,
-        uri: &str,
-        xml: &str,
-        kind: &str,
-        machine: Option<&str>,
-    ) -> Outcome {
-        let mut words = vec![
-            "hypervisor-cpu-compare",
-            INPUT,
-            "--error",
-            "--virttype",
-            kind,
-        ];
-        words.extend(
-            machine
-                .into_iter()
-                .flat_map(|machine| ["--machine", machine]),
-        );
-        self.compare(uri, &words, xml)
+    /// Checks that the hypervisor at `uri` has the machine type of this domain.
+    pub(super) fn has_machine(&self, uri: &str, domain: &Element) -> Outcome {
+        let words = [vec!["domcapabilities"], hypervisor(domain, "--emulatorbin")].concat();
+        self.run(uri, &words, "", ANSWER_MAX).map(drop)
     }
 
-    /// A comparison of CPUs. Where libvirt has none for the architecture, the start or the migration finds out.
-    pub(super) fn compare(&self, uri: &str, words: &[&str], xml: &str) -> Outcome {
-        match self.run(uri, words, xml, ANSWER_MAX) {
-            Err(why) if !why.0.contains("not supported by the connection driver") => Err(why),
-            Ok(_) | Err(_) => Ok(()),
-        }
+    /// Checks that it also has the CPU of this domain.
+    pub(super) fn has_cpu(&self, uri: &str, domain: &Element) -> Outcome {
+        let Some(cpu) = domain.at("cpu").filter(|_| compares_cpus(domain)) else {
+            return self.has_machine(uri, domain);
+        };
+        let command = vec!["hypervisor-cpu-compare", INPUT, "--error"];
+        let words = [command, hypervisor(domain, "--emulator")].concat();
+        self.run(uri, &words, &cpu.to_string(), ANSWER_MAX)
+            .map(drop)
+    }
+
+    /// The path of a volume, or its name on a server.
+    pub(super) fn volume_path(&self, pool: &str, volume: &str) -> Result<String, Trouble> {
+        let words = ["vol-path", "--pool", pool, "--vol", volume];
+        let path = self.run(HERE, &words, "", ANSWER_MAX).map_err(|why| {
+            Trouble(format!(
+                "libvirt on this node has no volume {volume} in the pool {pool}: {why}"
+            ))
+        })?;
+        Ok(path.trim().to_owned())
+    }
+
+    /// The names of the snapshots that libvirt knows of the guest.
+    pub(super) fn snapshots(&self) -> Result<Vec<String>, Trouble> {
+        let list = self.on_guest("snapshot-list", &["--name"])?;
+        let names = list.lines().filter(|line| !line.is_empty());
+        Ok(names.map(str::to_owned).collect())
     }
 
     /// One of the numbers that `domjobinfo --rawstats` prints.
@@ -114,6 +119,31 @@ impl Virsh {
         let mut lines = stats.lines().filter_map(|line| line.split_once(':'));
         lines.find(|(one, _)| *one == name)?.1.trim().parse().ok()
     }
+}
+
+/// Whether libvirt can compare CPUs of this domain's architecture. Otherwise the start or the
+/// migration finds out.
+pub(super) fn compares_cpus(domain: &Element) -> bool {
+    let arch = domain
+        .get_at("os/type", "arch")
+        .unwrap_or(std::env::consts::ARCH);
+    ["x86_64", "i686", "ppc64", "powerpc64", "s390"]
+        .iter()
+        .any(|known| arch.starts_with(known))
+}
+
+/// The options that choose the hypervisor of this domain.
+fn hypervisor<'a>(domain: &'a Element, emulator_option: &'a str) -> Vec<&'a str> {
+    let options = [
+        ("--virttype", domain.get("type")),
+        ("--arch", domain.get_at("os/type", "arch")),
+        ("--machine", domain.get_at("os/type", "machine")),
+        (emulator_option, domain.text_at("devices/emulator")),
+    ];
+    let given = options
+        .into_iter()
+        .filter_map(|(option, value)| Some([option, value?]));
+    given.flatten().collect()
 }
 
 /// libvirt's own message. The line before it only repeats the command.

@@ -1,19 +1,212 @@
-//! Reads the XML of a definition within bounds, and writes it on one line.
+//! XML as a tree that can be edited. It is read within bounds, and written on one line or indented.
 
 use crate::kinds::Trouble;
 use roxmltree::{Document, Node};
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
-/// The parser and the writer recurse. libvirt's own elements nest about ten deep.
-const DEPTH_MAX: usize = 48;
+/// The parser and the writer recurse. Each backing file of a disk is one more level.
+const DEPTH_MAX: usize = 96;
 
-pub(super) fn parse(text: &str) -> Result<Document<'_>, Trouble> {
-    if is_too_deep(text) {
-        return Err(Trouble(format!(
-            "the definition nests more than {DEPTH_MAX} elements"
-        )));
+/// An element without its comments and indentation.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Element {
+    /// With its prefix. A piece of text is an element without a name.
+    pub(super) name: String,
+    pub(super) namespace: Option<String>,
+    /// Declarations of namespaces come first.
+    attributes: Vec<(String, String)>,
+    pub(super) children: Vec<Self>,
+    words: String,
+}
+
+impl Element {
+    pub(super) fn new(name: &str, attributes: &[(&str, &str)]) -> Self {
+        let mut element = Self {
+            name: name.to_owned(),
+            ..Self::default()
+        };
+        for (name, value) in attributes {
+            element.set(name, Some(value));
+        }
+        element
     }
-    Document::parse(text).map_err(|why| Trouble(format!("the definition is not valid XML: {why}")))
+
+    pub(super) fn with_text(name: &str, words: &str) -> Self {
+        let mut element = Self::new(name, &[]);
+        element.children.push(Self::words(words));
+        element
+    }
+
+    fn words(words: &str) -> Self {
+        Self {
+            words: words.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// The root of this document.
+    pub(super) fn parse(text: &str) -> Result<Self, Trouble> {
+        if is_too_deep(text) {
+            return Err(Trouble(format!(
+                "the definition nests more than {DEPTH_MAX} elements"
+            )));
+        }
+        let document = Document::parse(text)
+            .map_err(|why| Trouble(format!("the definition is not valid XML: {why}")))?;
+        Ok(Self::of(document.root_element()))
+    }
+
+    fn of(node: Node<'_, '_>) -> Self {
+        let qualified =
+            |space: Option<&str>, name: &str| match space.and_then(|uri| node.lookup_prefix(uri)) {
+                Some(prefix) => format!("{prefix}:{name}"),
+                None => name.to_owned(),
+            };
+        let parent = node.parent_element();
+        let spaces = node.namespaces().filter(|space| {
+            !parent.is_some_and(|parent| parent.namespaces().any(|known| known == *space))
+        });
+        let spaces = spaces.map(|space| {
+            let prefix = space.name().map(|name| format!(":{name}"));
+            (
+                format!("xmlns{}", prefix.unwrap_or_default()),
+                space.uri().to_owned(),
+            )
+        });
+        let attributes = node.attributes();
+        let attributes = attributes.map(|one| {
+            (
+                qualified(one.namespace(), one.name()),
+                one.value().to_owned(),
+            )
+        });
+        let children = node.children().filter_map(|one| {
+            if one.is_element() {
+                return Some(Self::of(one));
+            }
+            let words = one.text().filter(|_| one.is_text())?;
+            (!words.trim().is_empty()).then(|| Self::words(words))
+        });
+        let tag = node.tag_name();
+        Self {
+            name: qualified(tag.namespace(), tag.name()),
+            namespace: tag.namespace().map(str::to_owned),
+            attributes: spaces.chain(attributes).collect(),
+            children: children.collect(),
+            words: String::new(),
+        }
+    }
+
+    /// Its children with this name.
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> + Clone {
+        self.children.iter().filter(move |one| one.name == name)
+    }
+
+    /// The first element at this path below it, such as `os/type`.
+    pub(super) fn at(&self, path: &str) -> Option<&Self> {
+        path.split('/').try_fold(self, |element, name| {
+            element.children.iter().find(|one| one.name == name)
+        })
+    }
+
+    pub(super) fn has(&self, path: &str) -> bool {
+        self.at(path).is_some()
+    }
+
+    /// Its first child with this name, which is added if there is none.
+    pub(super) fn child_mut(&mut self, name: &str) -> &mut Self {
+        let found = self.children.iter().position(|one| one.name == name);
+        let index = found.unwrap_or_else(|| {
+            self.children.push(Self::new(name, &[]));
+            self.children.len() - 1
+        });
+        &mut self.children[index]
+    }
+
+    /// The value of an attribute.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        let found = self.attributes.iter().find(|(one, _)| one == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// The value of an attribute of the element at this path.
+    pub(super) fn get_at(&self, path: &str, name: &str) -> Option<&str> {
+        self.at(path)?.get(name)
+    }
+
+    /// Sets or removes an attribute.
+    pub(super) fn set(&mut self, name: &str, value: Option<&str>) {
+        let known = self.attributes.iter_mut().find(|(one, _)| one == name);
+        match (known, value) {
+            (Some((_, known)), Some(value)) => value.clone_into(known),
+            (None, Some(value)) => self.attributes.push((name.to_owned(), value.to_owned())),
+            (_, None) => self.attributes.retain(|(one, _)| one != name),
+        }
+    }
+
+    /// The trimmed text of the element at this path, unless that is empty.
+    pub(super) fn text_at(&self, path: &str) -> Option<&str> {
+        let words = self.at(path)?.children.first()?.words.trim();
+        (!words.is_empty()).then_some(words)
+    }
+
+    /// Itself and all elements below it.
+    pub(super) fn descendants(&self) -> Vec<&Self> {
+        let below = self.children.iter().flat_map(Self::descendants);
+        [self].into_iter().chain(below).collect()
+    }
+
+    /// Edits itself, and then every element that is below it afterwards.
+    pub(super) fn edit_all(&mut self, edit: &impl Fn(&mut Self)) {
+        edit(self);
+        for child in &mut self.children {
+            child.edit_all(edit);
+        }
+    }
+
+    /// One element to a line.
+    pub(super) fn indented(&self) -> String {
+        let mut text = String::new();
+        self.indent(&mut text, "");
+        text
+    }
+
+    fn indent(&self, text: &mut String, margin: &str) {
+        // White space beside text would become a part of that text.
+        if self.children.is_empty() || self.children.iter().any(|one| one.name.is_empty()) {
+            let _ = writeln!(text, "{margin}{self}");
+            return;
+        }
+        let _ = writeln!(text, "{margin}{}>", self.opening());
+        for child in &self.children {
+            child.indent(text, &format!("{margin}  "));
+        }
+        let _ = writeln!(text, "{margin}</{}>", self.name);
+    }
+
+    fn opening(&self) -> String {
+        let mut text = format!("<{}", self.name);
+        for (name, value) in &self.attributes {
+            let _ = write!(text, " {name}='{}'", escaped(value));
+        }
+        text
+    }
+}
+
+/// On one line.
+impl fmt::Display for Element {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.name.is_empty() {
+            return f.write_str(&escaped(&self.words));
+        }
+        f.write_str(&self.opening())?;
+        if self.children.is_empty() {
+            return f.write_str("/>");
+        }
+        f.write_str(">")?;
+        self.children.iter().try_for_each(|child| child.fmt(f))?;
+        write!(f, "</{}>", self.name)
+    }
 }
 
 fn is_too_deep(mut text: &str) -> bool {
@@ -47,72 +240,6 @@ fn is_too_deep(mut text: &str) -> bool {
         text = rest;
     }
     false
-}
-
-/// The children of an element that have this name.
-pub(super) fn all<'a, 'i>(
-    parent: Node<'a, 'i>,
-    name: &'a str,
-) -> impl Iterator<Item = Node<'a, 'i>> {
-    parent.children().filter(move |one| one.has_tag_name(name))
-}
-
-/// The first of them.
-pub(super) fn child<'a, 'i>(parent: Node<'a, 'i>, name: &'a str) -> Option<Node<'a, 'i>> {
-    all(parent, name).next()
-}
-
-/// An attribute of that child.
-pub(super) fn attribute<'a>(
-    parent: Node<'a, '_>,
-    name: &'a str,
-    attribute: &str,
-) -> Option<&'a str> {
-    child(parent, name)?.attribute(attribute)
-}
-
-/// The element without comments and indentation. `more` returns what is added at the end of an element, or none to leave it out.
-pub(super) fn write(
-    element: Node<'_, '_>,
-    more: &mut dyn FnMut(Node<'_, '_>) -> Option<String>,
-) -> String {
-    let Some(added) = more(element) else {
-        return String::new();
-    };
-    let qualified =
-        |space: Option<&str>, name: &str| match space.and_then(|uri| element.lookup_prefix(uri)) {
-            Some(prefix) => format!("{prefix}:{name}"),
-            None => name.to_owned(),
-        };
-    let name = qualified(element.tag_name().namespace(), element.tag_name().name());
-    let mut text = format!("<{name}");
-    let parent = element.parent_element();
-    for space in element.namespaces() {
-        if !parent.is_some_and(|parent| parent.namespaces().any(|known| known == space)) {
-            let prefix = space.name().map(|name| format!(":{name}"));
-            let (prefix, uri) = (prefix.unwrap_or_default(), escaped(space.uri()));
-            let _ = write!(text, " xmlns{prefix}='{uri}'");
-        }
-    }
-    for one in element.attributes() {
-        let name = qualified(one.namespace(), one.name());
-        let _ = write!(text, " {name}='{}'", escaped(one.value()));
-    }
-    let mut inner = String::new();
-    for one in element.children() {
-        if one.is_element() {
-            inner += &write(one, more);
-        } else if let Some(words) = one
-            .text()
-            .filter(|words| one.is_text() && !words.trim().is_empty())
-        {
-            inner += &escaped(words);
-        }
-    }
-    if inner.is_empty() && added.is_empty() {
-        return text + "/>";
-    }
-    format!("{text}>{inner}{added}</{name}>")
 }
 
 fn escaped(text: &str) -> String {

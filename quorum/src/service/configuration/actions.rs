@@ -6,6 +6,7 @@
 use super::outlook::Outlook;
 use crate::service::requests::{Act, Action};
 use quorum_core::database::{Database, Effect};
+use quorum_core::guest::restarts;
 use quorum_core::placement::{WhatIf, forecast, state_of};
 use quorum_core::views::{Group, Resource};
 use std::collections::BTreeSet;
@@ -96,7 +97,9 @@ fn of_resources(before: &Group, after: &Group, node: &str) -> Vec<Action> {
     let (ran, runs) = (running(before), running(after));
     let is_same = |one: &Resource| {
         let known = before.resources.get(&one.name);
-        known.is_some_and(|known| known.kind == one.kind && known.parameters == one.parameters)
+        known.is_some_and(|known| {
+            known.kind == one.kind && !restarts(&one.kind, &known.given(), &one.given())
+        })
     };
     let continues = closure(after, |one| {
         let name = one.name.as_str();

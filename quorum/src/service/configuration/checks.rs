@@ -121,7 +121,11 @@ impl Checks<'_> {
             let given = parameters.entry(secret.to_owned());
             given.or_insert_with(|| "secret".to_owned());
         }
-        let checked = kinds::check(kind, &parameters);
+        let checked = if kind == quorum_core::migration::GUEST {
+            kinds::vm::check_change(known.map(|known| &known.parameters), &parameters)
+        } else {
+            kinds::check(kind, &parameters)
+        };
         let checked = checked.and_then(|()| self.agent_accepts(kind, parameters));
         if let Err(why) = checked {
             self.mistakes

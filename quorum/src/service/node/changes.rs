@@ -179,6 +179,16 @@ const OF_RESOURCES: &[Read] = &[
         })
     },
     |ask| {
+        settled(ask, |new: crate::service::requests::RedefineGuest| {
+            let verb = Verb::RedefineGuest {
+                group: new.group.clone(),
+                resource: new.resource,
+                settings: settings(new.settings),
+            };
+            (new.group, verb)
+        })
+    },
+    |ask| {
         settled(ask, |RemoveResource { group, resource }| {
             (group.clone(), Verb::RemoveResource { group, resource })
         })

@@ -132,7 +132,7 @@ fn parts(cluster: &str, node: &str, views: &Views) -> Vec<Part> {
                 group: group.name.clone(),
                 resource: one.name.clone(),
                 assignment: String::new(),
-                parameters: one.parameters.clone(),
+                parameters: one.given(),
                 silent: Vec::new(),
                 folder: None,
             },

@@ -132,6 +132,7 @@ enum Letter {
     /// The groups that this node cannot run, each with its reason.
     Unfit(BTreeMap<String, String>),
     Files(Noticed),
+    Guests(Box<guests::Report>),
     /// From the thread that keeps this node's copies of that group.
     Copies(String, Box<copies::Note>),
     /// The addresses that this host has by its own configuration.
@@ -242,6 +243,7 @@ impl Service {
             self.ask_quorum_disk();
         }
         self.apply_access();
+        self.begin_to_watch_guests();
         self.carry_out();
         while !self.asked_to_stop {
             let letter = self.mailbox.recv_timeout(self.idle());
@@ -272,6 +274,9 @@ impl Service {
         }
         self.leave_late();
         if self.forgets {
+            if self.ending.is_some() {
+                self.give_guests_back();
+            }
             self.resources
                 .adoption
                 .into_iter()
@@ -390,7 +395,8 @@ impl Service {
             Letter::Monitor(Heard::Trouble(why)) => {
                 self.journal.tell(telling::trouble("monitor", why));
             }
-            Letter::Unfit(groups) => self.node.unfit(clock(), groups),
+            Letter::Unfit(groups) => self.report_unfit(groups),
+            Letter::Guests(report) => self.guests_reported(*report),
             Letter::Files(seen) => self.files_seen(seen),
             Letter::Copies(group, note) => self.copies_noted(group, *note),
             Letter::Interfaces(on_host) => self.interfaces_seen(on_host),
@@ -476,7 +482,7 @@ impl Service {
         for happening in telling::of_records(copy, self.stored.position, clock().clock.wall_ms) {
             self.journal.tell(happening);
         }
-        self.stored.position = position;
+        let before = std::mem::replace(&mut self.stored.position, position);
         self.resources.rights.outdate();
         self.alerts.know(copy.database());
         if let Some(name) = self.node.name_of(self.me) {
@@ -485,6 +491,7 @@ impl Service {
         }
         self.apply_access();
         self.follow_files();
+        self.watch_guests(before);
         let groups = self.node.views().groups.values();
         let held = groups.filter(|group| group.held).map(|group| &group.name);
         if let Err(why) = self.resources.held.keep(held.cloned().collect()) {

@@ -234,6 +234,7 @@ impl Service {
                 rights: Rights::open(&places.run),
                 fitness,
                 follower,
+                guests: super::guests::Guests::default(),
                 adoption,
                 pending_since: BTreeMap::new(),
             },

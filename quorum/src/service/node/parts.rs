@@ -43,6 +43,7 @@ pub(super) struct Resources {
     pub(super) rights: Rights,
     pub(super) fitness: Fitness,
     pub(super) follower: Follower,
+    pub(super) guests: super::guests::Guests,
     /// None for a node whose folders are not the host's: it must leave the host's systemd alone.
     pub(super) adoption: Option<Adoption>,
     /// When each pending start or stop was ordered, by group name and resource name.

@@ -2,10 +2,14 @@
 
 use crate::kinds::handed_on::{HandedOn, by_resource, by_settings, is_known_there, script_of};
 use crate::kinds::standby::{self, Survey};
+use crate::kinds::vm::Machine;
 use crate::kinds::{self, COMMAND, Place, argv, open};
 use crate::service::admin::Problem;
 use quorum_core::change::{NewResource, Setting, Verb, code};
 use quorum_core::database::Value;
+use quorum_core::guest::STRICT;
+use quorum_core::level::Level;
+use quorum_core::migration::GUEST;
 use quorum_core::views::{By, Group, Resource, Views, fields_of};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +35,8 @@ pub(super) struct Prospect {
     is_brought: bool,
     /// Its group has it already, so the command that makes it is typed again.
     exists: bool,
+    /// Of a guest: the present rules for storage apply to it.
+    is_strict: bool,
 }
 
 /// What one node says of it.
@@ -62,7 +68,9 @@ impl Prospect {
         found.retain(|one| one.kind != UNIT);
         for one in &mut found {
             let group = views.groups.get(&one.group);
-            one.exists = group.is_some_and(|group| group.resources.contains_key(&one.name));
+            let known = group.and_then(|group| group.resources.get(&one.name));
+            one.exists = known.is_some();
+            one.is_strict = known.map_or(views.cluster.has_level(Level::THREE), is_strict);
         }
         found
     }
@@ -70,8 +78,10 @@ impl Prospect {
     /// Refuses a change that gives a resource a type or parameters with which it can never start.
     pub(super) fn validate_change(verb: &Verb, views: &Views) -> Result<(), Problem> {
         let prospects = Self::with_units(verb, views);
-        let mut prospects = prospects.iter();
-        prospects.try_for_each(|one| validate(&one.group, &one.name, &one.kind, &one.parameters))
+        prospects.iter().try_for_each(|one| {
+            let before = views.groups.get(&one.group);
+            validate(before, &one.group, &one.name, &one.kind, &one.parameters)
+        })
     }
 
     /// Does the same for the resources that differ between two states of a group.
@@ -80,7 +90,9 @@ impl Prospect {
             let known = before.and_then(|group| group.resources.get(&one.name));
             known.is_none_or(|known| known.kind != one.kind || known.parameters != one.parameters)
         });
-        changed.try_for_each(|one| validate(&after.name, &one.name, &one.kind, &one.parameters))
+        changed.try_for_each(|one| {
+            validate(before, &after.name, &one.name, &one.kind, &one.parameters)
+        })
     }
 
     #[expect(
@@ -107,6 +119,11 @@ impl Prospect {
                 vec![Self::new(group, resource, &all)]
             }
             Verb::SetResource {
+                group,
+                resource,
+                settings,
+            }
+            | Verb::RedefineGuest {
                 group,
                 resource,
                 settings,
@@ -137,6 +154,7 @@ impl Prospect {
             before: None,
             is_brought: is_brought(&new.name, all),
             exists: false,
+            is_strict: false,
         }
     }
 
@@ -157,6 +175,7 @@ impl Prospect {
             before: Some(known.parameters.clone()),
             is_brought: is_brought(name, &kinds_in(group)),
             exists: true,
+            is_strict: is_strict(known),
         })
     }
 
@@ -176,6 +195,7 @@ impl Prospect {
                 before: before.cloned(),
                 is_brought: is_brought(&one.name, &all),
                 exists: known.is_some(),
+                is_strict: known.is_none_or(is_strict),
             })
         });
         prospects.collect()
@@ -202,7 +222,7 @@ impl Prospect {
     }
 
     pub(super) fn is_guest(&self) -> bool {
-        self.kind == quorum_core::migration::GUEST
+        self.kind == GUEST
     }
 
     pub(super) fn is_command(&self) -> bool {
@@ -244,11 +264,23 @@ impl Prospect {
         (place.cluster, place.node) = (cluster.clone(), node.clone());
         (place.group, place.resource) = (self.group.clone(), self.name.clone());
         (place.kind, place.parameters) = (self.kind.clone(), self.parameters.clone());
+        if self.is_guest() && self.is_strict {
+            place.parameters.insert(STRICT.to_owned(), "yes".to_owned());
+        }
+        let objection = || {
+            let is_new_guest = self.is_guest() && !self.exists;
+            let why = is_new_guest.then(|| Machine::new(place.clone()).ok()?.objection())??;
+            Some((
+                why,
+                "the same command again when that is done; nothing has changed".to_owned(),
+            ))
+        };
+        let handed_on = self.newly(by_resource);
         ProspectSeen {
             name: self.name.clone(),
-            handed_on: self
-                .newly(by_resource)
-                .map(|it| (it.why(), it.instead.clone())),
+            handed_on: handed_on
+                .map(|it| (it.why(), it.instead.clone()))
+                .or_else(objection),
             unread: unread.map(|script| script.display().to_string()),
             survey: self.makes_copies().then(|| standby::survey(&place)),
             missing: self.missing(place),
@@ -270,12 +302,28 @@ impl Prospect {
 }
 
 /// Checks parameters against their type. The result is the same on every node.
-fn validate(group: &str, name: &str, kind: &str, parameters: &Parameters) -> Result<(), Problem> {
+fn validate(
+    before: Option<&Group>,
+    group: &str,
+    name: &str,
+    kind: &str,
+    parameters: &Parameters,
+) -> Result<(), Problem> {
     kinds::about(kind).map_err(|why| Problem::new(code::NO_SUCH, why.0, "qctl resource kinds"))?;
-    kinds::check(kind, parameters).map_err(|why| {
+    let checked = if kind == GUEST {
+        let before = before.and_then(|group| group.guests().find(|one| one.name == name));
+        kinds::vm::check_change(before.map(|one| &one.parameters), parameters)
+    } else {
+        kinds::check(kind, parameters)
+    };
+    checked.map_err(|why| {
         let message = format!("{group}.{name} is invalid: {why}");
         Problem::new(code::USAGE, message, format!("qctl resource kinds {kind}"))
     })
+}
+
+fn is_strict(resource: &Resource) -> bool {
+    resource.given().contains_key(STRICT)
 }
 
 /// Is it a file, as the service finds it, which runs in `/`?

@@ -86,6 +86,7 @@ pub(super) fn status(
         problems.push(format!("{} is offline", one.name));
     }
     problems.extend(lagging(node, now));
+    problems.extend(super::guests::problems(node, &seen));
     // Whoever names a single node for a group wants it to have nowhere else to go.
     let is_pinned = |group: &Group| {
         let group = node.views().groups.get(&group.name);
@@ -199,6 +200,7 @@ pub(super) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
             let standing = placement::standing(database, seen, now.clock, &group.name)?;
             let next = next.get(&group.name).cloned().flatten();
             let mut resources = resources(node, group);
+            super::guests::add_warnings(seen, group, &mut resources);
             let (mut state, mut why) = told(&standing.state, &resources);
             if let Some(on) = group.node().filter(|_| is_frozen(node, group)) {
                 why = format!(

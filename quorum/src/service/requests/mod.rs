@@ -52,8 +52,8 @@ pub use plans::{
     Difference, ExportConfig, Op, PlanConfig, PlannedValue, Revised,
 };
 pub use resources::{
-    AddResource, ClearResource, FollowFiles, NewResource, RemoveResource, SetResource,
-    StartResource, StopResource, UnfollowFiles,
+    AddResource, ClearResource, FollowFiles, NewResource, RedefineGuest, RemoveResource,
+    SetResource, StartResource, StopResource, UnfollowFiles,
 };
 pub use rights::Need;
 pub use routes::Route;
@@ -177,6 +177,7 @@ requests! {
 
     Post   "/resources/{group}/{resource}/add"      AddResource    => Changed;
     Post   "/resources/{group}/{resource}/set"      SetResource    => Changed;
+    Post   "/resources/{group}/{resource}/redefine" RedefineGuest  => Changed;
     Post   "/resources/{group}/{resource}/remove"   RemoveResource => Changed;
     Post   "/resources/{group}/{resource}/start"    StartResource  => Changed;
     Post   "/resources/{group}/{resource}/stop"     StopResource   => Changed;

@@ -51,6 +51,32 @@ pub struct SetResource {
     pub settings: Settings,
 }
 
+/// Gives a virtual machine another definition without restarting it. Its node applies what libvirt
+/// can change while the guest runs, and the rest takes effect at the next boot.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RedefineGuest {
+    /// The group.
+    pub group: String,
+    /// The resource.
+    pub resource: String,
+    /// The parameters `definition`, `definition2` and so on, and `memory`.
+    #[serde(default)]
+    pub settings: Settings,
+}
+
+impl RedefineGuest {
+    /// Gives this resource of this group these parameters.
+    #[must_use]
+    pub const fn new(group: String, resource: String, settings: Settings) -> Self {
+        Self {
+            group,
+            resource,
+            settings,
+        }
+    }
+}
+
 /// Stops a resource, and takes it away from its group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveResource {

@@ -1,7 +1,11 @@
-use super::{Definition, Settings};
+use super::super::{Machine, check_change};
+use super::{Definition, STRICT, Settings};
+use crate::kinds::Place;
+use std::collections::BTreeMap;
 
 const LUN: &str = "<disk type='block'><source dev='/dev/disk/by-id/wwn-1'/></disk>";
-const IMAGE: &str = "<disk type='file'><source file='/srv/vm/web.img'/></disk>";
+const IMAGE: &str =
+    "<disk type='file'><driver cache='none'/><source file='/srv/vm/web.img'/></disk>";
 
 fn xml(outer: &str, devices: &str) -> String {
     format!(
@@ -9,7 +13,7 @@ fn xml(outer: &str, devices: &str) -> String {
     )
 }
 
-fn settings(xml: &str, more: &[(&str, &str)]) -> Result<Settings, String> {
+fn parameters(xml: &str, more: &[(&str, &str)]) -> Result<BTreeMap<String, String>, String> {
     let mut parameters = Definition::parse(xml).map_err(|why| why.0)?.parameters();
     assert!(
         parameters
@@ -20,7 +24,14 @@ fn settings(xml: &str, more: &[(&str, &str)]) -> Result<Settings, String> {
         more.iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
     );
-    Settings::new(&parameters.into_iter().collect()).map_err(|why| why.0)
+    Ok(parameters.into_iter().collect())
+}
+
+/// The settings of a new guest.
+fn settings(xml: &str, more: &[(&str, &str)]) -> Result<Settings, String> {
+    let parameters = parameters(xml, more)?;
+    check_change(None, &parameters).map_err(|why| why.0)?;
+    Settings::new(&parameters).map_err(|why| why.0)
 }
 
 #[test]
@@ -59,17 +70,105 @@ fn what_a_cluster_cannot_run_is_refused_with_its_cause() {
 }
 
 #[test]
-fn block_devices_are_reserved_unless_other_disks_are_named_or_none() {
-    let reserved =
-        |devices: &str, more: &[(&str, &str)]| settings(&xml("", devices), more).unwrap().reserved;
-    assert_eq!(reserved(LUN, &[]), ["/dev/disk/by-id/wwn-1"]);
-    assert_eq!(reserved(LUN, &[("fence", "/dev/below")]), ["/dev/below"]);
-    assert_eq!(
-        reserved(IMAGE, &[("fence", "/dev/below,none")]),
-        ["/dev/below"]
-    );
-    assert!(reserved(LUN, &[("fence", "none")]).is_empty());
-    assert!(reserved(IMAGE, &[("within", "/srv/vm")]).is_empty());
+fn storage_that_is_not_understood_needs_a_waiver_and_storage_of_one_host_needs_more() {
+    let disk = |kind: &str, inner: &str| {
+        format!("<disk type='{kind}'><driver cache='none'/>{inner}</disk>")
+    };
+    let nbd = |host: &str| {
+        disk(
+            "network",
+            &format!("<source protocol='nbd'><host {host}/></source>"),
+        )
+    };
+    let data = "<source dev='/dev/disk/by-id/wwn-1'><dataStore type='file'><source file='/srv/d'/></dataStore></source>";
+    let waived = [("fence", "none")];
+    for device in [
+        nbd("name='nas'"),
+        disk("file", "<source file='/srv/a'/><shareable/>"),
+        disk("block", data),
+        disk("volume", "<source pool='p' volume='v'/>"),
+        "<filesystem type='mount'><source dir='/srv/a'/></filesystem>".to_owned(),
+        "<memory model='nvdimm'><source><path>/srv/a</path></source></memory>".to_owned(),
+    ] {
+        let refusal = settings(&xml("", &device), &[]).err().unwrap_or_default();
+        assert!(refusal.contains("--fence none"), "{device}: {refusal}");
+        assert_eq!(settings(&xml("", &device), &waived).err(), None, "{device}");
+    }
+    for device in [
+        nbd("name='localhost'"),
+        nbd("transport='unix' socket='/run/nbd'"),
+        disk("nvme", "<source type='pci'/>"),
+        disk("vhostvdpa", "<source dev='/dev/vhost-vdpa-0'/>"),
+        disk("future", "<source somewhere='x'/>"),
+    ] {
+        let refusal = settings(&xml("", &device), &waived)
+            .err()
+            .unwrap_or_default();
+        assert!(
+            refusal.contains("belongs to one host"),
+            "{device}: {refusal}"
+        );
+    }
+}
+
+#[test]
+fn firmware_variables_on_a_server_and_memory_in_cells_are_accepted() {
+    let outer = "<os firmware='efi'><nvram type='network'><source protocol='iscsi' name='iqn.x/1'/></nvram></os>\
+                 <cpu><numa><cell memory='1' unit='GiB'/><cell memory='1024'/></numa></cpu>";
+    let xml = xml(outer, "").replace("<memory unit='GiB'>2</memory>", "");
+    let settings = settings(&xml, &[("fence", "none")]).unwrap();
+    assert_eq!(settings.definition.memory(), 1025);
+}
+
+#[test]
+fn a_guest_keeps_the_risks_that_it_has_and_gets_no_new_one() {
+    let cached = IMAGE.replace("<driver cache='none'/>", "");
+    let cookie = "<disk type='network'><source protocol='http' name='x'><cookies><cookie name='a'>b</cookie></cookies></source><readonly/></disk>";
+    for (device, why) in [
+        (cached.as_str(), "cache='none'"),
+        (cookie, "<cookie>"),
+        ("<shmem/>", "live=no"),
+    ] {
+        let with = |devices: &str, more| {
+            parameters(&xml("", devices), &[("fence", "none"), more]).unwrap()
+        };
+        let old = with(device, ("agent", "no"));
+        assert!(
+            check_change(None, &old).unwrap_err().0.contains(why),
+            "{why}"
+        );
+        assert_eq!(
+            check_change(Some(&old), &with(device, ("agent", "yes"))),
+            Ok(())
+        );
+        assert_eq!(crate::kinds::check("vm", &old), Ok(()));
+        assert!(check_change(Some(&with(LUN, ("agent", "no"))), &old).is_err());
+    }
+}
+
+#[test]
+fn a_waiver_or_a_named_disk_leaves_no_lun_unreserved_unless_the_guest_is_older() {
+    let folder = std::env::temp_dir().join(format!("quorum-guest-luns-{}", std::process::id()));
+    std::fs::create_dir_all(&folder).unwrap();
+    let [one, two] = ["one", "two"].map(|name| format!("emu:{}/{name}?nexus=a", folder.display()));
+    let luns = [&one, &two]
+        .map(|lun| LUN.replace("/dev/disk/by-id/wwn-1", lun))
+        .concat();
+    let reserved = |more: &[(&str, &str)]| {
+        let parameters = parameters(&xml("", &format!("{luns}{IMAGE}")), more).unwrap();
+        let place = Place {
+            parameters,
+            ..Place::default()
+        };
+        Machine::new(place).unwrap().disks_to_reserve().unwrap()
+    };
+    let both = [one.as_str(), two.as_str()];
+    assert_eq!(reserved(&[]), both);
+    assert_eq!(reserved(&[(STRICT, "yes"), ("fence", "none")]), both);
+    assert_eq!(reserved(&[(STRICT, "yes"), ("fence", &one)]), both);
+    assert!(reserved(&[("fence", "none")]).is_empty());
+    assert_eq!(reserved(&[("fence", &one)]), [one.as_str()]);
+    std::fs::remove_dir_all(folder).unwrap();
 }
 
 #[test]
@@ -84,8 +183,9 @@ fn a_long_definition_survives_its_parts_and_gets_the_same_identity_everywhere() 
         .unwrap()
         .definition;
     assert_eq!(definition.memory(), 2048);
-    let given = definition.for_libvirt("alpha/web").unwrap();
-    assert_eq!(given, definition.for_libvirt("alpha/web").unwrap());
+    let given = definition.completed("alpha/web").to_string();
+    let edited = Definition::parse(&definition.indented()).unwrap();
+    assert_eq!(edited.parameters(), definition.parameters());
     let document = roxmltree::Document::parse(&given).unwrap();
     let all = |name: &str| -> Vec<_> {
         document
@@ -95,7 +195,6 @@ fn a_long_definition_survives_its_parts_and_gets_the_same_identity_everywhere() 
     };
     assert_eq!(all("description")[0].text(), Some(words.as_str()));
     assert_eq!(all("is")[0].tag_name().namespace(), Some("urn:os"));
-    assert_eq!(all("guest")[0].attribute("owner"), Some("alpha/web"));
     assert_eq!((all("uuid").len(), all("on_crash").len()), (1, 0));
     assert_ne!(
         all("mac")[0].attribute("address"),

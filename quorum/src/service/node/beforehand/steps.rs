@@ -85,7 +85,7 @@ impl Service {
             if let Some(problem) = prospects.iter().find_map(Prospect::hands_on) {
                 return Err(about(name, problem));
             }
-            prospects.retain(|one| one.is_known_there() || self.runs(name));
+            prospects.retain(|one| one.is_known_there() || self.runs(name) || one.is_guest());
             self.may_replicate(&prospects, &group.only)?;
             let wanted = Wanted {
                 units: new_units(before, group),

@@ -19,6 +19,14 @@ const UNITS: [&str; 4] = [
     "/lib/systemd/system",
 ];
 
+/// Where libvirt keeps its active networks and pools, its secrets, and the guests that it starts.
+const LIBVIRT: [&str; 4] = [
+    "/run/libvirt/network",
+    "/run/libvirt/storage",
+    "/etc/libvirt/secrets",
+    "/etc/libvirt/qemu/autostart",
+];
+
 /// Where agents are, in a folder for each provider.
 const AGENTS: &str = "/usr/lib/ocf/resource.d";
 
@@ -86,6 +94,7 @@ impl Files {
         let mut folders: Vec<PathBuf> = match (kind.next(), kind.next()) {
             (Some(FILESYSTEM), _) => return folder("disk").into_iter().collect(),
             (Some("unit"), _) => return UNITS.map(PathBuf::from).into(),
+            (Some("vm"), _) => return LIBVIRT.map(PathBuf::from).into(),
             (Some("program"), _) => folder("command").into_iter().collect(),
             (Some("ocf"), Some(provider)) => vec![Path::new(AGENTS).join(provider)],
             _ => return Vec::new(),

@@ -4,6 +4,7 @@ use super::super::changes::Goal;
 use super::super::{Service, clock, view};
 use crate::service::admin::Problem;
 use quorum_core::database::{Effect, Transaction, What};
+use quorum_core::guest::ADOPT;
 use quorum_core::ids::Position;
 use quorum_core::placement::{Standing, State, Wait};
 use quorum_core::update::Record;
@@ -25,6 +26,10 @@ impl Service {
                 {
                     return Some(format!("{group}, which {state}{how}"));
                 }
+                let is_being_adopted = view.guests().any(|one| one.parameters.contains_key(ADOPT));
+                if is_being_adopted && matches!(state, State::Online(_)) {
+                    return Some(format!("the hand-over of {group} to be recorded"));
+                }
                 let moves = matches!(
                     state,
                     State::Starting(_)
@@ -34,7 +39,11 @@ impl Service {
                         | State::Due(_)
                 );
                 // A hold ends when somebody says so, or in days.
-                let moves = moves && !matches!(state, State::Waiting(Wait::Hold | Wait::Copy(_)));
+                let moves = moves
+                    && !matches!(
+                        state,
+                        State::Waiting(Wait::Hold | Wait::Copy(_) | Wait::ForeignGuest(_))
+                    );
                 // Until the owner says that it has failed for good, another node may try it. What has failed is tried again when
                 // somebody has mended it.
                 let undecided = view.failed.is_none() && !view.held;
@@ -95,10 +104,21 @@ impl Service {
         });
         let stays: Vec<&str> = stays.map(|group| group.name.as_str()).collect();
         let first = stays.first()?;
-        let what = format!(
-            "nowhere else to go, and still on {node}: {}",
-            stays.join(", ")
-        );
+        let guests = stays.iter().filter_map(|name| {
+            let how =
+                super::super::guests::moving(&self.node, self.node.views().groups.get(*name)?)?;
+            Some(format!("{name} is still on {node}{how}"))
+        });
+        let guests: Vec<String> = guests.collect();
+        let what = if guests.len() == stays.len() {
+            guests.join("; ")
+        } else {
+            let all = format!(
+                "nowhere else to go, and still on {node}: {}",
+                stays.join(", ")
+            );
+            [vec![all], guests].concat().join("; ")
+        };
         let next = format!("qctl why {first}; rebooting {node} stops them until it is back");
         Some(Problem::new(NOT_RUNNING, what, next))
     }
@@ -156,6 +176,8 @@ impl Service {
                 format!(
                     "bring that copy back, or accept a loss: qctl group start {group} --from NODE"
                 )
+            } else if let State::Waiting(Wait::ForeignGuest(node)) = state {
+                format!("shut that guest down with virsh on {node}; {group} starts then")
             } else if let State::Lacks(..) = state {
                 format!("qctl why {group}   (it starts again when that is back)")
             } else {

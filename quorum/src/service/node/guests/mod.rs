@@ -1,14 +1,30 @@
-//! What the service reports of guests: the room on its machine, and the progress of migrations.
+//! What the service reports of guests: the room on its machine, the progress of migrations, and the
+//! notices of the nodes.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `watch` | the threads that watch libvirt on this host |
+//! | `following` | passes on what they find |
+//! | `returning` | gives a deleted guest back to libvirt |
+
+mod following;
+mod returning;
+mod watch;
+
+pub(super) use following::Guests;
+pub(super) use watch::Report;
 
 use super::Service;
-use super::documents::Room;
+use super::documents::{Resource, Room};
 use super::telling::happening;
 use crate::kinds::vm::MOVED_LIVE;
+use quorum_core::guest::Notice;
 use quorum_core::migration::{Stage, Step, Verdict, group_of_side, source_side};
 use quorum_core::node::Node;
 use quorum_core::placement::{Seen, capacity, taken};
 use quorum_core::resource::News;
 use quorum_core::views::{self, Group, Size};
+use std::collections::BTreeMap;
 
 /// The host keeps this many MiB for itself, and a sixteenth of its memory.
 const KEPT_MIB: u64 = 512;
@@ -71,6 +87,37 @@ pub(super) fn moving(node: &Node, group: &Group) -> Option<String> {
         Stage::Switched | _ => return None,
     };
     Some(format!(", and is moving live to {}: {how}", open.to))
+}
+
+/// What the nodes report of guests that makes the cluster unhealthy.
+pub(super) fn problems(node: &Node, seen: &Seen) -> Vec<String> {
+    let groups = node.views().groups.values();
+    let groups = groups.filter(|group| group.guests().next().is_some());
+    let problems = groups.flat_map(|group| {
+        let notices = [Notice::Foreign, Notice::Fault].into_iter();
+        let texts = notices.flat_map(|notice| seen.notices(notice, &group.name));
+        texts.map(|(_, text)| format!("{}: {text}", group.name))
+    });
+    problems.collect()
+}
+
+/// Adds the warnings of the nodes to what the first guest of this group says.
+pub(super) fn add_warnings(seen: &Seen, group: &Group, resources: &mut BTreeMap<String, Resource>) {
+    let Some(guest) = group
+        .guests()
+        .next()
+        .and_then(|one| resources.get_mut(&one.name))
+    else {
+        return;
+    };
+    let warnings = seen.notices(Notice::Warning, &group.name).into_iter();
+    let all: Vec<&str> = guest
+        .why
+        .as_deref()
+        .into_iter()
+        .chain(warnings.map(|(_, text)| text))
+        .collect();
+    guest.why = (!all.is_empty()).then(|| all.join("; "));
 }
 
 impl Service {

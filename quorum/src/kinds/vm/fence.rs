@@ -1,0 +1,196 @@
+//! Which disks are reserved for a guest.
+//!
+//! | a block device that the guest writes | is |
+//! |---|---|
+//! | a disk of `fence`, or a volume on such disks | protected by those |
+//! | any other disk with reservations | reserved |
+//! | anything else | refused, unless `fence` has `none` |
+//!
+//! A guest of version 0.1.2 whose `fence` is set reserves only what that names.
+
+use super::Machine;
+use super::storage::{Access, Medium, Storage};
+use crate::kinds::filesystem::{Reserved, Support};
+use crate::kinds::{Outcome, Trouble};
+use std::fs::{canonicalize, metadata, read_dir, read_to_string};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub(super) const COMMAND_MAX: Duration = Duration::from_secs(10);
+/// A volume can be on other volumes.
+const DEPTH_MAX: usize = 8;
+
+/// What keeps a second host from writing a block device.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cover {
+    /// Its own reservation.
+    Own,
+    /// The reservations of the disks that `fence` names.
+    Named,
+    Nothing,
+}
+
+/// The disks that no guest may reserve, each with what it is.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Claimed {
+    /// By world-wide name.
+    pub(crate) quorum_disks: Vec<String>,
+    /// The names of disks and images, each with the group that uses it.
+    pub(crate) of_groups: Vec<(String, String)>,
+}
+
+impl Claimed {
+    /// Refuses an image or a disk that is among them, under whatever name.
+    pub(super) fn check(&self, name: &str, is_device: bool) -> Outcome {
+        let wwid = |name: &str| {
+            is_device
+                .then(|| Reserved::wwid(name, COMMAND_MAX))
+                .flatten()
+        };
+        let own = wwid(name);
+        if own
+            .as_ref()
+            .is_some_and(|own| self.quorum_disks.contains(own))
+        {
+            return Err(Trouble(format!("{name} is a quorum disk")));
+        }
+        let real = |name: &str| canonicalize(name).unwrap_or_else(|_| name.into());
+        let mut others = self.of_groups.iter();
+        let is_same =
+            |other: &str| real(other) == real(name) || own.is_some() && wwid(other) == own;
+        match others.find(|(other, _)| is_same(other)) {
+            Some((_, group)) => Err(Trouble(format!("{name} belongs to the group {group}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Machine {
+    /// The block device that this is, if the guest is its only writer and the group does not bring
+    /// it.
+    pub(super) fn device_of(&self, storage: &Storage) -> Result<Option<String>, Trouble> {
+        if storage.access != Access::Exclusive || self.settings.is_brought(&storage.name) {
+            return Ok(None);
+        }
+        Ok(match &storage.medium {
+            Medium::Block => Some(storage.name.clone()),
+            Medium::Volume(pool) if self.settings.is_strict => {
+                let path = self.virsh.volume_path(pool, &storage.name)?;
+                in_sysfs(&path).map(|_| path)
+            }
+            Medium::Volume(_)
+            | Medium::File
+            | Medium::State(_)
+            | Medium::Network
+            | Medium::Local => None,
+        })
+    }
+
+    pub(super) fn cover(&self, device: &str) -> Result<Cover, Trouble> {
+        let settings = &self.settings;
+        let named: Vec<PathBuf> = settings
+            .named
+            .iter()
+            .filter_map(|one| in_sysfs(one))
+            .collect();
+        let is_named = settings.named.iter().any(|one| one == device)
+            || in_sysfs(device).is_some_and(|device| is_on(&device, &named, DEPTH_MAX));
+        if is_named {
+            return Ok(Cover::Named);
+        }
+        if settings.named.is_empty() && !settings.is_waived {
+            return Ok(Cover::Own);
+        }
+        // Only the operator knows what is on a disk that is reached past the kernel.
+        let is_vouched = settings.named.iter().any(|one| !one.starts_with('/'));
+        let otherwise = if is_vouched {
+            Cover::Named
+        } else {
+            Cover::Nothing
+        };
+        if !settings.is_strict {
+            return Ok(otherwise);
+        }
+        Ok(match Reserved::support(device, COMMAND_MAX)? {
+            Support::Disk => Cover::Own,
+            // Other groups may use the other partitions.
+            Support::Partition | Support::None if settings.is_waived || is_vouched => otherwise,
+            // The attempt to reserve it says what to do.
+            Support::Partition | Support::None => Cover::Own,
+        })
+    }
+
+    /// The disks that a start reserves.
+    pub(super) fn disks_to_reserve(&self) -> Result<Vec<String>, Trouble> {
+        let mut disks = self.settings.named.clone();
+        for storage in &self.settings.definition.storage {
+            if let Some(device) = self.device_of(storage)?
+                && !disks.contains(&device)
+                && self.cover(&device)? == Cover::Own
+            {
+                disks.push(device);
+            }
+        }
+        Ok(disks)
+    }
+}
+
+/// The folder of a block device in sysfs.
+fn in_sysfs(name: &str) -> Option<PathBuf> {
+    let found = metadata(name).ok();
+    let number = found
+        .filter(|one| one.file_type().is_block_device())?
+        .rdev();
+    let (major, minor) = (libc::major(number), libc::minor(number));
+    canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()
+}
+
+/// Whether all data of this device is on those disks. All are folders of sysfs.
+fn is_on(device: &Path, disks: &[PathBuf], depth: usize) -> bool {
+    // The folder of a partition is in that of its disk, and a reservation covers the whole disk.
+    let whole = |one: &Path| match one.parent() {
+        Some(disk) if one.join("partition").exists() => disk.to_owned(),
+        Some(_) | None => one.to_owned(),
+    };
+    let device = whole(device);
+    if disks.iter().any(|disk| whole(disk) == device) {
+        return true;
+    }
+    let below = read_dir(device.join("slaves")).into_iter().flatten();
+    let below = below
+        .flatten()
+        .filter_map(|one| canonicalize(one.path()).ok());
+    let below: Vec<bool> = below
+        .map(|one| depth > 0 && is_on(&one, disks, depth - 1))
+        .collect();
+    let uuid = read_to_string(device.join("dm/uuid")).unwrap_or_default();
+    // The paths of a multipath device all lead to one disk.
+    below.contains(&true) && (uuid.starts_with("mpath-") || !below.contains(&false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DEPTH_MAX, is_on};
+    use std::fs::{create_dir_all, remove_dir_all, write};
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_volume_is_covered_only_if_every_disk_below_it_is_named() {
+        let top = std::env::temp_dir().join(format!("quorum-volumes-{}", std::process::id()));
+        let [partition, sda, sdb, volume] =
+            ["sda/sda1", "sda", "sdb", "dm-0"].map(|one| top.join(one));
+        for folder in [&partition, &sdb, &volume.join("slaves")] {
+            create_dir_all(folder).unwrap();
+        }
+        write(partition.join("partition"), "1").unwrap();
+        symlink(&partition, volume.join("slaves/sda1")).unwrap();
+        let one = [sda.clone()];
+        assert!(is_on(&volume, &one, DEPTH_MAX));
+        assert!(!is_on(&sdb, &one, DEPTH_MAX));
+        symlink(&sdb, volume.join("slaves/sdb")).unwrap();
+        assert!(!is_on(&volume, &one, DEPTH_MAX));
+        assert!(is_on(&volume, &[sda, sdb], DEPTH_MAX));
+        remove_dir_all(top).unwrap();
+    }
+}

@@ -1,0 +1,81 @@
+//! The changes of a definition that libvirt can make while the guest runs.
+
+use super::Machine;
+use super::definition::bytes;
+use super::virsh::{ANSWER_MAX, HERE, INPUT};
+use super::xml::Element;
+use crate::kinds::Trouble;
+
+impl Machine {
+    /// Gives the guest this part of its definition, or takes the part away if `new` is `None`.
+    /// Returns whether the guest now has what the definition says.
+    ///
+    /// A disk that is plugged or unplugged shows in libvirt's record, so that returns false.
+    pub(super) fn change_live(
+        &self,
+        part: &str,
+        exists: bool,
+        new: Option<&Element>,
+    ) -> Result<bool, Trouble> {
+        let definition = &self.settings.definition;
+        let domain = &definition.domain;
+        let run = |command: &str, more: &[&str]| {
+            let words = [more, &["--live"]].concat();
+            self.virsh.on_guest(command, &words).map(|_| true)
+        };
+        let device = |command: &str, device: &Element| {
+            let words = [
+                command,
+                "--domain",
+                definition.name(),
+                "--file",
+                INPUT,
+                "--live",
+            ];
+            let done = self
+                .virsh
+                .run(HERE, &words, &device.to_string(), ANSWER_MAX);
+            done.map(|_| true)
+        };
+        let text = |name| format!("--new-desc={}", domain.text_at(name).unwrap_or_default());
+        match (part.split_once(' ').unwrap_or((part, "")), new) {
+            (("title", ""), _) => run("desc", &["--title", &text("title")]),
+            (("description", ""), _) => run("desc", &[&text("description")]),
+            (("currentMemory", ""), _) => {
+                let size = domain.text_at("currentMemory");
+                let size =
+                    size.and_then(|size| bytes(size, domain.get_at("currentMemory", "unit")));
+                let kib = size.map_or(definition.memory() << 10, |size| size >> 10);
+                run("setmem", &["--size", &kib.to_string()])
+            }
+            (("current", "vcpu"), _) => {
+                let count = domain.get_at("vcpu", "current").or(domain.text_at("vcpu"));
+                run("setvcpus", &["--count", count.unwrap_or("1")])
+            }
+            (("disk", _), Some(disk)) if !exists => device("attach-device", disk).map(|_| false),
+            (("disk", _), Some(disk)) if disk.get("device") == Some("cdrom") => {
+                device("update-device", disk).map(|_| false)
+            }
+            (("disk", target), None) => run("detach-disk", &["--target", target]).map(|_| false),
+            (("interface", _), Some(interface)) if exists => device("update-device", interface),
+            (("interface", _), Some(interface)) => device("attach-device", interface),
+            (("interface", mac), None) => {
+                // The guest has to agree, and libvirt reports success even if it has not yet.
+                let find = || {
+                    let live = self.qemu.domain().ok()??;
+                    let mut all = live.at("devices")?.all("interface");
+                    let is_it = |one: &&Element| {
+                        one.get_at("mac", "address")
+                            .is_some_and(|one| one.eq_ignore_ascii_case(mac))
+                    };
+                    all.find(is_it)?.get("type").map(str::to_owned)
+                };
+                if let Some(kind) = find() {
+                    run("detach-interface", &["--type", &kind, "--mac", mac])?;
+                }
+                Ok(find().is_none())
+            }
+            _ => Ok(false),
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! What the image files say before a boot: whether newer data is elsewhere, and whether they are
+//! locked.
+//!
+//! A host can lose power between a snapshot and its record. The guest's last writes are then in a
+//! file that the definition does not name, and a boot from the old image would lose them.
+
+use super::definition::Definition;
+use super::storage::{self, Access, Medium};
+use super::xml::Element;
+use crate::kinds::Trouble;
+use nix::fcntl::{AT_FDCWD, FcntlArg, fcntl};
+use nix::sys::stat::{UtimensatFlags, utimensat};
+use nix::sys::time::TimeSpec;
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::{File, canonicalize, metadata, read_dir};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+const QCOW_MAGIC: &[u8; 4] = b"QFI\xfb";
+/// The limit of the qcow2 format.
+const BACKING_NAME_MAX: usize = 1023;
+/// The bytes whose locks keep a writer out: that of virtlockd, and those by which QEMU says that it
+/// writes and that nobody else may.
+const LOCKED_BYTES: [libc::off_t; 3] = [0, 101, 201];
+/// Overlays of overlays are followed this far.
+const CHAIN_MAX: usize = 16;
+
+/// A file that may have later writes of a disk than the image that the definition names.
+struct Newer {
+    file: PathBuf,
+    /// A `<mirror>` or `<backingStore>` that names it.
+    holder: Element,
+    /// What it is to the image.
+    relation: &'static str,
+}
+
+/// The file that backs this one, if it is a qcow2 overlay.
+fn backing_file(overlay: &Path) -> Option<PathBuf> {
+    metadata(overlay).ok().filter(std::fs::Metadata::is_file)?;
+    let file = File::open(overlay).ok()?;
+    let mut header = [0; 20];
+    file.read_exact_at(&mut header, 0).ok()?;
+    let fields = header.strip_prefix(QCOW_MAGIC)?;
+    let offset = u64::from_be_bytes(fields[4..12].try_into().ok()?);
+    let length = usize::try_from(u32::from_be_bytes(fields[12..].try_into().ok()?)).ok()?;
+    if offset == 0 || length > BACKING_NAME_MAX {
+        return None;
+    }
+    let mut name = vec![0; length];
+    file.read_exact_at(&mut name, offset).ok()?;
+    canonicalize(overlay.parent()?.join(OsStr::from_bytes(&name))).ok()
+}
+
+fn written_at(file: &Path) -> Option<SystemTime> {
+    let found = metadata(file).ok().filter(std::fs::Metadata::is_file)?;
+    found.modified().ok()
+}
+
+/// The file that a disk writes.
+pub(super) fn image_of(disk: &Element) -> Option<String> {
+    let image = storage::of_disk(disk).into_iter().next()?;
+    (image.medium == Medium::File && image.access == Access::Exclusive).then_some(image.name)
+}
+
+/// The overlays of this image in these folders, each with its distance from it.
+fn overlays(image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<(usize, PathBuf)> {
+    let Ok(image) = canonicalize(image) else {
+        return Vec::new();
+    };
+    let entries = folders.iter().flat_map(read_dir).flatten().flatten();
+    let files = entries.map(|entry| entry.path());
+    // Older files are not even opened: most files in such a folder are the images of other guests.
+    let since = written_at(&image);
+    let files = files.filter(|file| written_at(file) >= since);
+    let found = files.filter_map(|file| {
+        let chain = std::iter::successors(backing_file(&file), |one| backing_file(one));
+        let distance = chain.take(CHAIN_MAX).position(|one| one == image)?;
+        Some((distance, file))
+    });
+    found.collect()
+}
+
+/// The files that may have later writes than the image of this disk, the most likely one last.
+fn newer(disk: &Element, image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<Newer> {
+    let mut found = overlays(image, folders);
+    found.sort();
+    let overlays = found.into_iter().map(|(_, file)| {
+        let mut holder = Element::new("backingStore", &[("type", "file")]);
+        holder
+            .child_mut("source")
+            .set("file", Some(&file.to_string_lossy()));
+        holder.child_mut("format").set("type", Some("qcow2"));
+        let relation = "its overlay";
+        Newer {
+            file,
+            holder,
+            relation,
+        }
+    });
+    let named = |holder: &Element, relation| {
+        let file = storage::source_of(holder)?.1.into();
+        let holder = holder.clone();
+        Some(Newer {
+            file,
+            holder,
+            relation,
+        })
+    };
+    // The guest writes a backing file only after a block commit.
+    let backing = storage::backing_of(disk).filter_map(|store| named(store, "its backing file"));
+    let backing = backing.filter(|one| written_at(&one.file) > written_at(image));
+    // The guest may have switched to the destination. A device does not say when it was written.
+    let job = disk
+        .at("mirror")
+        .and_then(|mirror| named(mirror, "the destination of its block job,"));
+    let job = job.filter(|one| match written_at(&one.file) {
+        Some(at) => Some(at) >= written_at(image),
+        None => one.holder.get("type") != Some("file"),
+    });
+    backing.chain(overlays).chain(job).collect()
+}
+
+/// The definition with which the guest may boot. `chosen` are the images that the operator has
+/// named.
+///
+/// # Errors
+/// When a disk has newer data elsewhere, and the operator has not chosen.
+pub(super) fn for_boot(
+    definition: &Definition,
+    chosen: &[String],
+    resource: &str,
+) -> Result<Definition, Trouble> {
+    let files = definition
+        .storage
+        .iter()
+        .filter(|one| one.medium == Medium::File);
+    let files = files.map(|one| &one.name).chain(chosen);
+    let folders = files.filter_map(|file| Some(Path::new(file).parent()?.to_owned()));
+    let folders: BTreeSet<PathBuf> = folders.collect();
+    let mut unused: Vec<&String> = chosen.iter().collect();
+    let mut is_chosen = |file: &Path| {
+        unused.retain(|one| Path::new(one) != file);
+        chosen.iter().any(|one| Path::new(one) == file)
+    };
+    let mut domain = definition.domain.clone();
+    let devices = domain.child_mut("devices").children.iter_mut();
+    for disk in devices.filter(|one| one.name == "disk") {
+        let Some((medium, image)) = storage::source_of(disk) else {
+            continue;
+        };
+        let is_written_file = image_of(disk).is_some();
+        if !is_written_file && !disk.has("mirror") {
+            continue;
+        }
+        if is_chosen(Path::new(&image)) {
+            mark_newest(&image);
+            continue;
+        }
+        let none = BTreeSet::new();
+        let folders = if medium == Medium::File {
+            &folders
+        } else {
+            &none
+        };
+        let found = newer(disk, Path::new(&image), folders);
+        if let Some(one) = found.iter().find(|one| is_chosen(&one.file)) {
+            switch(disk, &one.holder);
+            mark_newest(&one.file.to_string_lossy());
+        } else if let Some(Newer { file, relation, .. }) = found.last() {
+            let file = file.display();
+            return Err(Trouble(format!(
+                "{image} may be older than {relation} {file}. To boot from that: \
+                 qctl resource set {resource} boot_from={file} (boot_from={image} discards its writes)"
+            )));
+        }
+    }
+    match unused.first() {
+        Some(file) => Err(Trouble(format!(
+            "boot_from names {file}, which is neither an image of the guest nor a newer overlay of one: \
+             qctl resource set {resource} boot_from="
+        ))),
+        None => Definition::from_domain(domain),
+    }
+}
+
+fn switch(disk: &mut Element, holder: &Element) {
+    let replaced = ["source", "backingStore", "mirror"];
+    disk.children
+        .retain(|one| !replaced.contains(&one.name.as_str()));
+    disk.children.extend(holder.at("source").cloned());
+    disk.set("type", holder.get("type"));
+    let format = holder.get_at("format", "type").unwrap_or("raw");
+    disk.child_mut("driver").set("type", Some(format));
+}
+
+/// Makes an image newer than the overlays that it has replaced. QEMU writes to an overlay when it
+/// closes it, which is after the last write of an idle guest.
+pub(super) fn mark_newest(image: &str) {
+    // The clock of the file server decides. If this fails, the next boot asks the operator.
+    let _asked_then = utimensat(
+        AT_FDCWD,
+        image,
+        &TimeSpec::UTIME_NOW,
+        &TimeSpec::UTIME_NOW,
+        UtimensatFlags::FollowSymlink,
+    );
+}
+
+/// The first image of the guest's own that another process has locked, on any host.
+pub(super) fn locked(definition: &Definition) -> Option<&str> {
+    let written = definition.storage.iter();
+    let mut files =
+        written.filter(|one| one.access == Access::Exclusive && one.medium == Medium::File);
+    let is_locked = |name: &str, byte| {
+        let mut lock = libc::flock {
+            l_type: libc::c_short::try_from(libc::F_WRLCK).ok()?,
+            l_whence: 0,
+            l_start: byte,
+            l_len: 1,
+            l_pid: 0,
+        };
+        written_at(Path::new(name))?;
+        fcntl(File::open(name).ok()?, FcntlArg::F_OFD_GETLK(&mut lock)).ok()?;
+        Some(i32::from(lock.l_type) != libc::F_UNLCK)
+    };
+    let found = files.find(|one| {
+        LOCKED_BYTES
+            .iter()
+            .any(|byte| is_locked(&one.name, *byte) == Some(true))
+    });
+    found.map(|one| one.name.as_str())
+}
+
+/// Whether this error of a boot says that an image is locked. QEMU does not translate its
+/// messages, and virtlockd names the image by the SHA-256 of its path.
+pub(super) fn is_lock_error(definition: &Definition, error: &str) -> bool {
+    let mut images = definition.storage.iter().map(|one| {
+        let sum = ring::digest::digest(&ring::digest::SHA256, one.name.as_bytes());
+        data_encoding::HEXLOWER.encode(sum.as_ref())
+    });
+    error.contains("Is another process using the image") || images.any(|sum| error.contains(&sum))
+}
+
+#[cfg(test)]
+mod tests;

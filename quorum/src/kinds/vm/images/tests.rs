@@ -1,0 +1,103 @@
+use super::{Definition, QCOW_MAGIC, for_boot};
+use std::fs::{File, create_dir_all, remove_dir_all, write};
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new(name: &str) -> Self {
+        let folder = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
+        create_dir_all(&folder).unwrap();
+        Self(folder)
+    }
+
+    /// Writes a qcow2 header, as if at this second.
+    fn image(&self, name: &str, backing: &str, second: u64) {
+        let offset: u64 = if backing.is_empty() { 0 } else { 20 };
+        let length = u32::try_from(backing.len()).unwrap().to_be_bytes();
+        let parts = [
+            QCOW_MAGIC,
+            &[0, 0, 0, 3],
+            &offset.to_be_bytes()[..],
+            &length,
+            backing.as_bytes(),
+        ];
+        write(self.0.join(name), parts.concat()).unwrap();
+        let at = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+        File::open(self.0.join(name))
+            .unwrap()
+            .set_modified(at)
+            .unwrap();
+    }
+
+    /// The image from which a guest boots, or the refusal. `@` stands for the folder.
+    fn boots(&self, disk: &str, chosen: &[&str]) -> String {
+        let folder = format!("{}/", self.0.display());
+        let xml = format!(
+            "<domain type='kvm'><name>web</name><memory>4096</memory><devices><disk>{disk}</disk></devices></domain>"
+        );
+        let definition = Definition::parse(&xml.replace('@', &folder)).unwrap();
+        let chosen: Vec<String> = chosen
+            .iter()
+            .map(|name| format!("{folder}{name}"))
+            .collect();
+        let booted = for_boot(&definition, &chosen, "web.vm");
+        let text = booted.map_or_else(|why| why.0, |booted| booted.storage[0].name.clone());
+        text.replace(&folder, "")
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        remove_dir_all(&self.0).unwrap();
+    }
+}
+
+#[test]
+fn an_image_with_a_later_overlay_boots_only_by_the_operators_choice() {
+    let (folder, disk) = (Folder::new("overlays"), "<source file='@base'/>");
+    folder.image("base", "", 20);
+    folder.image("committed", "base", 10);
+    folder.image("other", "elsewhere", 30);
+    folder.image("loop", "loop", 30);
+    assert_eq!(folder.boots(disk, &[]), "base");
+    folder.image("one", "base", 15);
+    folder.image("two", "one", 30);
+    let refusal = folder.boots(disk, &[]);
+    assert!(
+        refusal.ends_with(
+            "qctl resource set web.vm boot_from=two (boot_from=base discards its writes)"
+        ),
+        "{refusal}"
+    );
+    assert!(folder.boots(disk, &["other"]).contains("boot_from=two"));
+    assert_eq!(folder.boots(disk, &["two"]), "two");
+    folder.image("two", "one", 30);
+    assert_eq!(folder.boots(disk, &["base"]), "base");
+    assert_eq!(
+        folder.boots(disk, &[]),
+        "base",
+        "the choice is needed only once"
+    );
+}
+
+#[test]
+fn a_pivot_that_was_not_recorded_is_noticed() {
+    let folder = Folder::new("pivots");
+    let copying = "<source file='@top'/><mirror type='file'><source file='@copy'/></mirror>";
+    let backed =
+        "<source file='@top'/><backingStore type='file'><source file='@base'/></backingStore>";
+    for (disk, other) in [(copying, "copy"), (backed, "base")] {
+        folder.image("top", "", 20);
+        folder.image(other, "", 10);
+        assert_eq!(folder.boots(disk, &[]), "top");
+        folder.image(other, "", 30);
+        assert!(
+            folder
+                .boots(disk, &[])
+                .contains(&format!("boot_from={other} ("))
+        );
+        assert_eq!(folder.boots(disk, &[other]), other);
+    }
+}

@@ -1,0 +1,123 @@
+//! The ways in which the parameters of a guest can put its data at risk.
+//!
+//! A change is refused if it adds a hazard. A guest that has one already keeps running, and
+//! `status` names it.
+
+use super::settings::Settings;
+use super::storage::{Access, Medium, Storage};
+use super::xml::Element;
+
+/// Names that a kernel gives in the order in which it finds disks.
+const PASSING_NAMES: [&str; 5] = ["/dev/sd", "/dev/vd", "/dev/xvd", "/dev/nvme", "/dev/dm-"];
+
+/// One risk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Hazard {
+    /// The risk and its remedy.
+    pub(super) text: String,
+    /// Every version refuses it, so only a change of the running guest can have brought it.
+    pub(super) is_fault: bool,
+}
+
+const fn warning(text: String) -> Hazard {
+    let is_fault = false;
+    Hazard { text, is_fault }
+}
+
+/// The reason why this storage is not the same on every node, as far as its name shows.
+pub(super) fn of_one_host(storage: &Storage, is_shared: bool) -> Option<Hazard> {
+    let name = &storage.name;
+    let is_passing = PASSING_NAMES.iter().any(|one| name.starts_with(one));
+    if storage.medium == Medium::Block && storage.is_written() && is_passing {
+        return Some(Hazard {
+            text: format!(
+                "{name} is another disk on the next node, or after the next boot: use its name in /dev/disk/by-id"
+            ),
+            is_fault: storage.access == Access::Exclusive && !storage.was_ignored,
+        });
+    }
+    (storage.medium == Medium::Local && storage.is_written() && !is_shared).then(|| {
+        warning(format!(
+            "{name} belongs to one host, so the guest would find other data on the next node: \
+             use shared storage, or set shared=yes if it is the same on all nodes"
+        ))
+    })
+}
+
+/// The hazard of a cookie in this element.
+pub(super) fn cookie(element: &Element) -> Option<Hazard> {
+    let elements = element.descendants();
+    elements.iter().any(|one| one.name == "cookie").then(|| {
+        warning(
+            "the <cookie> of a disk is a secret, and every user can read the cluster's log: remove it"
+                .into(),
+        )
+    })
+}
+
+/// The hazard of a disk that is cached and not reserved.
+pub(super) fn cached(name: &str) -> Hazard {
+    warning(format!(
+        "{name} is not reserved, and a host that is cut off could write its cached pages to it later: \
+         add cache='none' to the <driver> of that disk"
+    ))
+}
+
+impl Settings {
+    /// What the guest writes, and no reservation can protect.
+    pub(super) fn unfenced(&self) -> impl Iterator<Item = &Storage> {
+        self.storage()
+            .filter(|one| one.is_written() && one.medium != Medium::Block)
+    }
+
+    pub(super) fn hazards(&self) -> Vec<Hazard> {
+        let storage = self.storage();
+        let mut all: Vec<_> = storage
+            .filter_map(|one| of_one_host(one, self.is_shared))
+            .collect();
+        for one in self.unfenced().filter(|_| !self.is_waived) {
+            let name = &one.name;
+            all.push(Hazard {
+                text: format!(
+                    "{name} cannot be reserved, so a host that wakes from a stall could write to it for a moment \
+                     while the guest runs elsewhere. To accept that: --fence none, or the parameter fence=none"
+                ),
+                is_fault: one.access == Access::Exclusive && !one.was_ignored,
+            });
+        }
+        let unfenced = self.unfenced().filter(|one| one.is_cached);
+        all.extend(unfenced.map(|one| cached(&one.name)));
+        all.extend(cookie(&self.definition.domain));
+        all.extend(self.immobile().filter(|_| self.is_live).map(|what| Hazard {
+            text: format!("a guest with {what} cannot move while it runs: add live=no"),
+            is_fault: what == HOST_DEVICE,
+        }));
+        all
+    }
+
+    /// What keeps libvirt from migrating the guest.
+    fn immobile(&self) -> Option<&'static str> {
+        let definition = &self.definition;
+        let has = |kind, test: fn(&Element) -> bool| definition.devices(kind).any(test);
+        // libvirt unplugs a device that has a virtio partner.
+        let is_passed = |one: &Element| one.get("type") == Some("hostdev") && !one.has("teaming");
+        let reasons = [
+            (has("hostdev", |_| true), HOST_DEVICE),
+            (has("interface", is_passed), "an <interface type='hostdev'>"),
+            (
+                has("shmem", |one| one.get("role") != Some("master")),
+                "a <shmem>",
+            ),
+            (
+                has("disk", |one| one.has("transient")),
+                "a <transient/> disk",
+            ),
+            (definition.domain.has("launchSecurity"), "<launchSecurity>"),
+        ];
+        reasons
+            .into_iter()
+            .find_map(|(has, what)| has.then_some(what))
+    }
+}
+
+const HOST_DEVICE: &str = "a <hostdev>";

@@ -1,0 +1,328 @@
+//! What a running guest has, compared with its stored definition. Nothing here touches the host.
+//!
+//! Both can change: an administrator takes a snapshot, and an operator stores a definition without
+//! a restart. [`Running`] is their last common state, so it shows which side has changed what.
+//!
+//! ```text
+//!   the guest's disks differ from it ──► the definition follows the guest
+//!   the definition differs from it   ──► the change is applied live, or is pending
+//! ```
+//!
+//! A guest carries the state of its boot in its mark, also through a migration. Later states are in
+//! the log.
+
+use super::definition::{Definition, MARK};
+use super::storage::{self, Medium};
+use super::xml::Element;
+use crate::kinds::Outcome;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// The children of a `<disk>` that say where its data is.
+const SOURCE: [&str; 5] = ["auth", "source", "backingStore", "mirror", "encryption"];
+
+/// The last common state of a guest and its definition.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Running {
+    /// Tells this boot from others. It is empty for a guest that version 0.1.2 has booted.
+    pub(super) boot: String,
+    /// The boot digest of the parameters with which it booted.
+    pub(super) digest: String,
+    /// The checksum of the last definition whose live changes have all been tried.
+    pub(super) tried: u32,
+    /// By target, such as `vda`.
+    disks: BTreeMap<String, Chain>,
+    /// The checksum of each part of the definition that the guest has.
+    parts: BTreeMap<String, u32>,
+}
+
+/// The checksums of a disk's image with the destination of its block job, and of its backing files.
+/// A definition can leave the backing files to libvirt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Chain(u32, Option<u32>);
+
+impl Chain {
+    fn of(disk: &Element) -> Self {
+        let sum = |holders: &mut dyn Iterator<Item = &Element>| {
+            let names = holders
+                .filter_map(storage::source_of)
+                .map(|(medium, name)| {
+                    let pool = if let Medium::Volume(pool) = &medium {
+                        pool.as_str()
+                    } else {
+                        ""
+                    };
+                    format!("{pool}/{name}\n")
+                });
+            crc32fast::hash(names.collect::<String>().as_bytes())
+        };
+        let backing = disk
+            .has("backingStore")
+            .then(|| sum(&mut storage::backing_of(disk)));
+        Self(
+            sum(&mut [disk].into_iter().chain(disk.at("mirror"))),
+            backing,
+        )
+    }
+
+    fn matches(self, live: Self) -> bool {
+        self.0 == live.0 && self.1.zip(live.1).is_none_or(|(own, live)| own == live)
+    }
+}
+
+pub(super) fn target_of(disk: &Element) -> &str {
+    disk.get_at("target", "dev").unwrap_or_default()
+}
+
+fn checksum(elements: &[Element]) -> u32 {
+    let text: String = elements.iter().map(Element::to_string).collect();
+    crc32fast::hash(text.as_bytes())
+}
+
+/// The parts of a definition that change one by one, by the names that `status` shows.
+pub(super) fn parts_of(definition: &Definition, owner: &str) -> BTreeMap<String, Vec<Element>> {
+    let mut parts: BTreeMap<String, Vec<Element>> = BTreeMap::new();
+    let mut put = |name: String, element| parts.entry(name).or_default().push(element);
+    let domain = definition.completed(owner);
+    put(
+        "type".into(),
+        Element::new(
+            "domain",
+            &[("type", domain.get("type").unwrap_or_default())],
+        ),
+    );
+    let processors = domain.get_at("vcpu", "current").or(domain.text_at("vcpu"));
+    put(
+        "current vcpu".into(),
+        Element::with_text("vcpu", processors.unwrap_or("1")),
+    );
+    for mut element in domain.children {
+        match element.name.as_str() {
+            "metadata" => {}
+            "devices" => {
+                for device in element.children {
+                    let name = match device.name.as_str() {
+                        "disk" => format!("disk {}", target_of(&device)),
+                        "interface" => {
+                            format!(
+                                "interface {}",
+                                device.get_at("mac", "address").unwrap_or_default()
+                            )
+                        }
+                        other => format!("{other} device"),
+                    };
+                    put(name, device);
+                }
+            }
+            _ => {
+                element.set("current", None);
+                put(element.name.clone(), element);
+            }
+        }
+    }
+    parts
+}
+
+/// A disk of libvirt's record as a definition would have it.
+pub(super) fn storable(live: &Element) -> Element {
+    let mut disk = live.clone();
+    disk.edit_all(&|element| {
+        let is_internal = |one: &Element| {
+            let is_alias =
+                one.name == "alias" && !one.get("name").is_some_and(|name| name.starts_with("ua-"));
+            is_alias || ["privateData", "diskSecretsPlacement"].contains(&one.name.as_str())
+        };
+        element.children.retain(|one| !is_internal(one));
+        for name in ["index", "ready", "tlsFromConfig"] {
+            element.set(name, None);
+        }
+    });
+    // A missing installation medium must not keep the guest from failing over.
+    if disk.get("device") == Some("cdrom") && disk.get_at("source", "file").is_some() {
+        disk.child_mut("source")
+            .set("startupPolicy", Some("optional"));
+    }
+    disk
+}
+
+/// Whether libvirt has left out this source at the boot, as its startup policy allows.
+fn was_left_out(stored: &Element) -> bool {
+    let is_optional = stored.get_at("source", "startupPolicy") == Some("optional");
+    is_optional && storage::source_of(stored).is_some_and(|(_, name)| !Path::new(&name).exists())
+}
+
+fn take_source(stored: &mut Element, live: &Element) {
+    let is_source = |one: &Element| SOURCE.contains(&one.name.as_str());
+    let at = stored
+        .children
+        .iter()
+        .position(is_source)
+        .unwrap_or_default();
+    stored.children.retain(|one| !is_source(one));
+    let source = live.children.iter().filter(|one| is_source(one)).cloned();
+    stored.children.splice(at..at, source);
+    stored.set("type", live.get("type"));
+    if let Some(format) = live.get_at("driver", "type") {
+        stored.child_mut("driver").set("type", Some(format));
+    }
+}
+
+/// The result of [`Running::follow`].
+pub(super) struct Followed {
+    pub(super) definition: Definition,
+    /// The images of the disks whose files have changed.
+    pub(super) new_images: Vec<String>,
+    /// Why hot-plugged disks were left out.
+    pub(super) refusals: Vec<String>,
+}
+
+impl Running {
+    /// The state of a guest that has exactly this definition.
+    pub(super) fn of(definition: &Definition, owner: &str, boot: String, digest: String) -> Self {
+        let disks = definition.devices("disk");
+        let parts = parts_of(definition, owner).into_iter();
+        Self {
+            boot,
+            digest,
+            tried: definition.checksum(),
+            disks: disks
+                .map(|disk| (target_of(disk).to_owned(), Chain::of(disk)))
+                .collect(),
+            parts: parts.map(|(name, part)| (name, checksum(&part))).collect(),
+        }
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok()
+    }
+
+    pub(super) fn text(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// The state in the mark of this domain.
+    pub(super) fn in_mark(domain: &Element) -> Option<Self> {
+        let mut metadata = domain.at("metadata")?.children.iter();
+        let mark = metadata.find(|one| one.namespace.as_deref() == Some(MARK))?;
+        Self::parse(mark.get("running")?)
+    }
+
+    /// The names of the parts in which the guest differs from this definition.
+    pub(super) fn pending(&self, definition: &Definition, owner: &str) -> Vec<String> {
+        let parts = parts_of(definition, owner);
+        let names: BTreeSet<&String> = parts.keys().chain(self.parts.keys()).collect();
+        let differs = |name: &&String| {
+            parts.get(*name).map(|part| checksum(part)).as_ref() != self.parts.get(*name)
+        };
+        names.into_iter().filter(differs).cloned().collect()
+    }
+
+    pub(super) fn has_part(&self, name: &str) -> bool {
+        self.parts.contains_key(name)
+    }
+
+    /// The guest now has this part, or none of this name.
+    pub(super) fn set_part(&mut self, name: &str, part: Option<&[Element]>) {
+        match part {
+            Some(part) => self.parts.insert(name.to_owned(), checksum(part)),
+            None => self.parts.remove(name),
+        };
+    }
+
+    /// Carries the changes of the guest's disks over to the definition. A disk that the guest has
+    /// exchanged is always followed, and one that it has gained only if `admit` accepts it.
+    ///
+    /// # Errors
+    /// When the result cannot be stored.
+    pub(super) fn follow(
+        &mut self,
+        definition: &Definition,
+        owner: &str,
+        live: &Element,
+        admit: &mut dyn FnMut(&Element) -> Outcome,
+    ) -> Result<Followed, crate::kinds::Trouble> {
+        let live = live
+            .at("devices")
+            .into_iter()
+            .flat_map(|all| all.all("disk"));
+        let live: Vec<Element> = live.map(storable).collect();
+        let mut domain = definition.domain.clone();
+        let devices = &mut domain.child_mut("devices").children;
+        let find = |devices: &[Element], target: &str| {
+            devices
+                .iter()
+                .position(|one| one.name == "disk" && target_of(one) == target)
+        };
+        let (mut new_images, mut refusals, mut changed) = (Vec::new(), Vec::new(), Vec::new());
+        // The image of a transient disk is a temporary overlay.
+        for disk in live.iter().filter(|disk| !disk.has("transient")) {
+            let (target, chain) = (target_of(disk), Chain::of(disk));
+            let known = self.disks.get(target);
+            if known.is_some_and(|known| known.matches(chain)) {
+                continue;
+            }
+            match find(devices, target).map(|index| &mut devices[index]) {
+                Some(stored) if Chain::of(stored).matches(chain) => {}
+                Some(stored) if storage::source_of(disk).is_none() && was_left_out(stored) => {
+                    continue;
+                }
+                Some(stored) => {
+                    new_images.extend(super::images::image_of(disk));
+                    take_source(stored, disk);
+                }
+                // The operator has removed it, and that is pending.
+                None if known.is_some() => {
+                    self.disks.insert(target.to_owned(), chain);
+                    continue;
+                }
+                None => {
+                    if let Err(why) = admit(disk) {
+                        refusals.push(format!(
+                            "the hot-plugged disk {target} will be missing after the next boot: {why}"
+                        ));
+                        continue;
+                    }
+                    let last = devices.iter().rposition(|one| one.name == "disk");
+                    devices.insert(last.map_or(devices.len(), |last| last + 1), disk.clone());
+                }
+            }
+            self.disks.insert(target.to_owned(), chain);
+            changed.push(target.to_owned());
+        }
+        let is_live = |target: &String| live.iter().any(|disk| target_of(disk) == target);
+        let gone: Vec<String> = self
+            .disks
+            .keys()
+            .filter(|one| !is_live(one))
+            .cloned()
+            .collect();
+        for target in gone {
+            match find(devices, &target) {
+                Some(index) if was_left_out(&devices[index]) => continue,
+                Some(index) => drop(devices.remove(index)),
+                None => {}
+            }
+            self.disks.remove(&target);
+            changed.push(target);
+        }
+        let definition = if changed.is_empty() {
+            definition.clone()
+        } else {
+            Definition::from_domain(domain)?
+        };
+        let parts = parts_of(&definition, owner);
+        for name in changed.iter().map(|target| format!("disk {target}")) {
+            self.set_part(&name, parts.get(&name).map(Vec::as_slice));
+        }
+        Ok(Followed {
+            definition,
+            new_images,
+            refusals,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+//! The service's side of the [watch](super::watch): notices go to the other nodes, and records to
+//! the owner.
+
+use super::super::people::{Waiting, Whom};
+use super::super::telling::happening;
+use super::super::{Letter, Service, clock};
+use super::returning;
+use super::watch::{Known, Notices, Report, Reporter, Watch, first_notices};
+use crate::host::now;
+use quorum_core::Instant;
+use quorum_core::change::{Setting, Verb};
+use quorum_core::database::Database;
+use quorum_core::guest::Notice;
+use quorum_core::ids::Position;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A request that has had no effect is repeated after this time.
+const ASK_AGAIN: Duration = Duration::from_secs(2);
+
+/// What the service keeps for the guests of the cluster.
+#[derive(Default)]
+pub(in crate::service::node) struct Guests {
+    /// The watch, and the database that it knows. `None` while the cluster has no guest.
+    watched: Option<(Watch, Database)>,
+    /// The groups that this node cannot run, which travel together with the notices.
+    unfit: BTreeMap<String, String>,
+    notices: Notices,
+    /// The last request for each group, and when it was made.
+    asked: BTreeMap<String, (Verb, Instant)>,
+}
+
+impl Service {
+    fn guest_reporter(&self) -> Reporter {
+        let letters = self.letters.clone();
+        Arc::new(move |report| drop(letters.send(Letter::Guests(Box::new(report)))))
+    }
+
+    fn known_for_guests(&self) -> Known {
+        let node = self.node.name_of(self.me).unwrap_or(&self.seat.own_name);
+        Known {
+            views: self.node.copy().database().views().clone(),
+            cluster: self.seat.name.clone(),
+            node: node.to_owned(),
+        }
+    }
+
+    /// Called before the node first reports its state, which must already name the guests that
+    /// were started by hand.
+    pub(in crate::service::node) fn begin_to_watch_guests(&mut self) {
+        self.watch_guests(self.node.copy().position());
+        if self.resources.guests.watched.is_some() {
+            self.guests_reported(Report::Notices(first_notices(&self.known_for_guests())));
+        }
+    }
+
+    /// The database has changed since the position `before`.
+    pub(in crate::service::node) fn watch_guests(&mut self, before: Position) {
+        let copy = self.node.copy();
+        let (watch, database) = self.resources.guests.watched.take().unzip();
+        if let Some((database, records)) = database.zip(copy.records_after(before)) {
+            let deleted = returning::deleted(&database, records);
+            if !deleted.is_empty() {
+                let (known, report) = (self.known_for_guests(), self.guest_reporter());
+                returning::give_back_later(deleted, known, self.state.clone(), report);
+            }
+        }
+        let groups = &copy.database().views().groups;
+        let asked = &mut self.resources.guests.asked;
+        asked.retain(|group, _| groups.contains_key(group));
+        if groups.values().all(|group| group.guests().next().is_none()) {
+            return self.guests_reported(Report::Notices(Notices::new()));
+        }
+        match watch.map_or_else(|| Watch::start(self.guest_reporter()), Ok) {
+            Ok(watch) => {
+                watch.know(self.known_for_guests());
+                self.resources.guests.watched = Some((watch, copy.database().picture()));
+            }
+            Err(why) => {
+                let trouble = super::super::telling::trouble("guests", why.to_string());
+                self.journal.tell(trouble);
+            }
+        }
+    }
+
+    /// The cluster is being destroyed, so libvirt gets its guests back.
+    pub(in crate::service::node) fn give_guests_back(&self) {
+        let known = self.known_for_guests();
+        for group in known.views.groups.values() {
+            for text in returning::give_back(group, &known, None) {
+                self.journal.tell(happening("guest", &[&group.name], text));
+            }
+        }
+    }
+
+    /// This node cannot run these groups.
+    pub(in crate::service::node) fn report_unfit(&mut self, groups: BTreeMap<String, String>) {
+        let guests = &mut self.resources.guests;
+        guests.unfit.clone_from(&groups);
+        let all = groups.into_iter().chain(guests.notices.clone()).collect();
+        self.node.unfit(clock(), all);
+    }
+
+    pub(in crate::service::node) fn guests_reported(&mut self, report: Report) {
+        match report {
+            Report::Notices(notices) => self.report_notices(notices),
+            Report::Record((group, resource), assignment, record) => {
+                let changes_disks = record
+                    .settings
+                    .iter()
+                    .any(|(name, _)| name.starts_with("definition"));
+                let reason = if changes_disks {
+                    format!("the definition of {group} follows a change of its disks")
+                } else {
+                    format!("the state of the guest of {group} is recorded")
+                };
+                let settings = record.settings.into_iter();
+                let verb = Verb::RecordGuest {
+                    group: group.clone(),
+                    resource,
+                    assignment,
+                    seen: record.seen,
+                    settings: settings
+                        .map(|(name, value)| Setting::new(name, value))
+                        .collect(),
+                    running: record.running,
+                };
+                self.ask_for_guest(group, verb, reason);
+            }
+            Report::Off((group, _), assignment) => {
+                let present = self.node.views().groups.get(&group);
+                let present = present.and_then(|group| group.assignment.as_ref());
+                if present.is_some_and(|one| one.at == assignment && !one.released) {
+                    let reason =
+                        format!("the guest of {group} has shut itself down, and stays off");
+                    self.ask_for_guest(group.clone(), Verb::StopGroup { group }, reason);
+                }
+            }
+            Report::Event(group, text) => {
+                self.journal.tell(happening("guest", &[&group], text));
+            }
+        }
+    }
+
+    fn report_notices(&mut self, mut notices: Notices) {
+        let guests = &mut self.resources.guests;
+        if guests.watched.is_none() {
+            // They are from a watch that has ended.
+            notices.clear();
+        }
+        if guests.notices == notices {
+            return;
+        }
+        let new = notices
+            .iter()
+            .filter(|(key, text)| guests.notices.get(*key) != Some(text));
+        for (key, text) in new {
+            if let Some(group) = Notice::Foreign
+                .group_of(key)
+                .or(Notice::Fault.group_of(key))
+            {
+                self.journal.tell(happening(
+                    "trouble",
+                    &["guest", group],
+                    format!("{group}: {text}"),
+                ));
+            }
+        }
+        guests.notices = notices;
+        let unfit = guests.unfit.clone();
+        self.report_unfit(unfit);
+    }
+
+    /// A new request goes out at once. The same one is repeated only when no answer is awaited.
+    fn ask_for_guest(&mut self, group: String, verb: Verb, reason: String) {
+        let last = self.resources.guests.asked.get(&group);
+        let last = last.filter(|(last, _)| *last == verb);
+        if last.is_some_and(|(_, at)| now() < *at + ASK_AGAIN || self.people.is_asking()) {
+            return;
+        }
+        self.resources
+            .guests
+            .asked
+            .insert(group, (verb.clone(), now()));
+        let name = self.name_of(self.me);
+        let request = self.request(verb, name, reason, false, None);
+        let ticket = self.people.take(Waiting::new(Whom::Nobody, None, false));
+        self.node.ask(clock(), ticket, request);
+    }
+}

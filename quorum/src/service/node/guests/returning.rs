@@ -1,0 +1,97 @@
+//! Gives a guest back to libvirt when the group to which it was handed over is deleted.
+//!
+//! A node acts only on a deletion that it has seen as a record. After a long absence it gets the
+//! whole database instead, and then its old definition could name disks that are out of date.
+
+use super::watch::{Known, Report, Reporter};
+use crate::kinds::vm::{self, Definition};
+use quorum_core::database::{Database, Effect, What};
+use quorum_core::guest::ORIGIN;
+use quorum_core::update::Record;
+use quorum_core::views::Group;
+use std::fs::{create_dir_all, write};
+use std::path::{Path, PathBuf};
+
+/// The folder in a node's state that keeps the definitions of deleted guests.
+const KEPT: &str = "deleted-guests";
+
+fn effects(record: &Record) -> &[Effect] {
+    match &record.transaction().what {
+        What::Change(effects) | What::Epoch { effects, .. } => effects,
+        What::Refusal(_) | _ => &[],
+    }
+}
+
+fn deleted_by(record: &Record) -> impl Iterator<Item = &str> {
+    effects(record).iter().filter_map(|effect| match effect {
+        Effect::Delete(key) => key.below("groups").filter(|name| !name.contains('/')),
+        Effect::Set(..) => None,
+    })
+}
+
+/// The groups with a guest that these records delete, each as it was just before.
+pub(super) fn deleted<'a>(
+    before: &Database,
+    records: impl Iterator<Item = &'a Record>,
+) -> Vec<Group> {
+    let records: Vec<&Record> = records.collect();
+    let last = records
+        .iter()
+        .rposition(|record| deleted_by(record).count() > 0);
+    let (mut database, mut groups) = (before.picture(), Vec::new());
+    for record in last.map_or(&[][..], |last| &records[..=last]) {
+        let gone = deleted_by(record).filter_map(|name| database.views().groups.get(name));
+        groups.extend(gone.filter(|group| group.guests().count() > 0).cloned());
+        database = database.with(effects(record));
+    }
+    groups
+}
+
+/// Does [`give_back`] on a thread of its own.
+pub(super) fn give_back_later(groups: Vec<Group>, known: Known, state: PathBuf, report: Reporter) {
+    let work = move || {
+        for group in groups {
+            for text in give_back(&group, &known, Some(&state)) {
+                report(Report::Event(group.name.clone(), text));
+            }
+        }
+    };
+    // The other nodes keep the definition too.
+    let _begun = std::thread::Builder::new()
+        .name("returning".into())
+        .spawn(work);
+}
+
+/// Defines the guests of this group in libvirt, if they were handed over and last ran here. Their
+/// definitions are also kept below `state`, because that node may be off. Returns the events.
+pub(super) fn give_back(group: &Group, known: &Known, state: Option<&Path>) -> Vec<String> {
+    let (mut events, node) = (Vec::new(), &known.node);
+    for guest in group.guests() {
+        let origin = guest.parameters.get(ORIGIN);
+        let Some((origin, definition)) = origin.zip(Definition::of(&guest.parameters).ok()) else {
+            continue;
+        };
+        let name = definition.name();
+        if let Some(folder) = state.map(|state| state.join(KEPT)) {
+            let file = folder.join(format!("{name}.xml"));
+            let kept = create_dir_all(&folder).and_then(|()| write(&file, definition.indented()));
+            events.extend(
+                kept.err()
+                    .map(|why| format!("{} cannot be written: {why}", file.display())),
+            );
+        }
+        if group.node().or(group.last.as_deref()).unwrap_or(origin) == node {
+            events.push(
+                match vm::give_back(&definition, &vm::owner(&known.cluster, &group.name)) {
+                    Ok(()) => {
+                        format!("libvirt on {node} has the guest {name} again, without autostart")
+                    }
+                    Err(why) => {
+                        format!("libvirt on {node} refuses to define the guest {name} again: {why}")
+                    }
+                },
+            );
+        }
+    }
+    events
+}

@@ -1,0 +1,352 @@
+//! The threads that watch libvirt on this host.
+//!
+//! ```text
+//!   the database ──────┐                 ┌─► notices for all nodes
+//!   libvirt's records ─┴─► watcher ──────┤
+//!                            └─► one follower for each guest that is assigned here ─► records, stops
+//! ```
+//!
+//! The watcher reads only small local files, so no disk and no hanging libvirt delays the report of
+//! a guest that was started by hand. A node without guests has none of these threads.
+
+use crate::kinds::Place;
+use crate::kinds::vm::{Census, Claimed, Findings, Follower, Machine, RUNNING, Record, Task};
+use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use quorum_core::guest::Notice;
+use quorum_core::ids::Position;
+use quorum_core::level::Level;
+use quorum_core::views::{Group, Resource, Views};
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{Builder, sleep};
+use std::time::Duration;
+
+/// The longest time between two looks, in milliseconds.
+const LOOK_MS: u16 = 1000;
+/// A notice is cut off after this many characters, because it travels with every state of the node.
+const NOTICE_MAX: usize = 600;
+/// The parameters in which resources of other types name disks.
+const DISK_PARAMETERS: [&str; 4] = ["disk", "fence", "volume", "device"];
+
+/// A guest by its group and its resource.
+type Name = (String, String);
+/// The text of each notice, by its key.
+pub(in crate::service::node) type Notices = BTreeMap<String, String>;
+
+/// What the service hears.
+pub(in crate::service::node) enum Report {
+    Notices(Notices),
+    /// Repeated until the database has it.
+    Record(Name, Position, Record),
+    /// The guest has shut itself down under this assignment. Repeated until its group stops.
+    Off(Name, Position),
+    /// For the journal.
+    Event(String, String),
+}
+
+pub(super) type Reporter = Arc<dyn Fn(Report) + Send + Sync>;
+
+/// The database, and the names of the cluster and of this node.
+#[derive(Clone)]
+pub(super) struct Known {
+    pub(super) views: Views,
+    pub(super) cluster: String,
+    pub(super) node: String,
+}
+
+enum Input {
+    Known(Box<Known>),
+    /// libvirt has written a record, or time has passed.
+    Look,
+    Found(Name, Position, Findings),
+    End,
+}
+
+/// The service's end. The threads end with it.
+pub(super) struct Watch(Sender<Input>);
+
+impl Watch {
+    pub(super) fn start(report: Reporter) -> io::Result<Self> {
+        let (inputs, inbox) = channel();
+        let watcher = Watcher::new(inputs.clone(), report);
+        Builder::new()
+            .name("guests".into())
+            .spawn(move || watcher.run(&inbox))?;
+        let watch = Self(inputs.clone());
+        Builder::new()
+            .name("libvirt".into())
+            .spawn(move || wake(&inputs))?;
+        Ok(watch)
+    }
+
+    pub(super) fn know(&self, known: Known) {
+        let _ended = self.0.send(Input::Known(Box::new(known)));
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        let _ended = self.0.send(Input::End);
+    }
+}
+
+/// Sends [`Input::Look`] at each of libvirt's events, which all replace or remove a file, and
+/// otherwise once a second.
+fn wake(inputs: &Sender<Input>) {
+    let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK);
+    while inputs.send(Input::Look).is_ok() {
+        let Ok(inotify) = &inotify else {
+            sleep(Duration::from_millis(LOOK_MS.into()));
+            continue;
+        };
+        // The folder appears when libvirt first starts.
+        let _not_yet = inotify.add_watch(
+            RUNNING,
+            AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,
+        );
+        let _in_any_case = poll(
+            &mut [PollFd::new(inotify.as_fd(), PollFlags::POLLIN)],
+            LOOK_MS,
+        );
+        while inotify.read_events().is_ok() {}
+    }
+}
+
+fn place(known: &Known, group: &Group, guest: &Resource) -> Place {
+    let mut place = Place::default();
+    (place.cluster, place.node) = (known.cluster.clone(), known.node.clone());
+    (place.group, place.resource) = (group.name.clone(), guest.name.clone());
+    (place.kind, place.parameters) = (guest.kind.clone(), guest.given());
+    place
+}
+
+fn joined(all: impl Iterator<Item = (String, String)>) -> Notices {
+    let mut notices = Notices::new();
+    for (key, text) in all {
+        let known = notices.entry(key).or_default();
+        let comma = if known.is_empty() { "" } else { "; " };
+        *known = format!("{known}{comma}{text}")
+            .chars()
+            .take(NOTICE_MAX)
+            .collect();
+    }
+    notices
+}
+
+/// The guests that run or are defined here outside the cluster's control, right now.
+pub(super) fn first_notices(known: &Known) -> Notices {
+    let groups = known.views.groups.values();
+    let places = groups.flat_map(|group| group.guests().map(|guest| place(known, group, guest)));
+    let machines: Vec<Machine> = places.flat_map(Machine::new).collect();
+    let census = Census::take();
+    joined(
+        machines
+            .iter()
+            .flat_map(|machine| of_host(machine, &census)),
+    )
+}
+
+fn of_host(machine: &Machine, census: &Census) -> impl Iterator<Item = (String, String)> {
+    let notices = machine.notices(census);
+    notices.map(|(notice, text)| (notice.key(&machine.place().group), text))
+}
+
+/// A guest that is assigned to this node.
+struct Assigned {
+    assignment: Position,
+    task: Arc<Task>,
+    tasks: Sender<Arc<Task>>,
+    hazards: Vec<(Notice, String)>,
+    findings: Findings,
+}
+
+struct Watcher {
+    inputs: Sender<Input>,
+    report: Reporter,
+    census: Census,
+    machines: BTreeMap<Name, Machine>,
+    assigned: BTreeMap<Name, Assigned>,
+    reported: Option<Notices>,
+}
+
+impl Watcher {
+    fn new(inputs: Sender<Input>, report: Reporter) -> Self {
+        Self {
+            inputs,
+            report,
+            census: Census::default(),
+            machines: BTreeMap::new(),
+            assigned: BTreeMap::new(),
+            reported: None,
+        }
+    }
+
+    fn run(mut self, inbox: &Receiver<Input>) {
+        let mut is_known = false;
+        while let Ok(first) = inbox.recv() {
+            let (mut known, mut looks) = (None, false);
+            for input in [first].into_iter().chain(inbox.try_iter()) {
+                match input {
+                    Input::Known(newest) => known = Some(newest),
+                    Input::Look => looks = true,
+                    Input::Found(name, assignment, findings) => {
+                        let one = self.assigned.get_mut(&name);
+                        if let Some(one) = one.filter(|one| one.assignment == assignment) {
+                            one.findings = findings;
+                        }
+                    }
+                    Input::End => return,
+                }
+            }
+            if let Some(known) = known {
+                self.know(&known);
+                (is_known, looks) = (true, true);
+            }
+            if looks {
+                // A follower that has died is replaced at the next change of the database.
+                self.assigned
+                    .retain(|_, one| one.tasks.send(Arc::clone(&one.task)).is_ok());
+                self.census.update();
+            }
+            if is_known {
+                self.report_notices();
+            }
+        }
+    }
+
+    fn know(&mut self, known: &Known) {
+        let mut before = std::mem::take(&mut self.machines);
+        let mut here = Vec::new();
+        for group in known.views.groups.values() {
+            for guest in group.guests() {
+                let (name, place) = (
+                    (group.name.clone(), guest.name.clone()),
+                    place(known, group, guest),
+                );
+                let same = before.remove(&name).filter(|one| *one.place() == place);
+                // Fitness reports parameters that cannot be read.
+                if let Some(machine) = same.or_else(|| Machine::new(place).ok()) {
+                    self.machines.insert(name.clone(), machine);
+                    here.extend(
+                        (group.node() == Some(&known.node)).then_some((name, group, guest)),
+                    );
+                }
+            }
+        }
+        let mut before = std::mem::take(&mut self.assigned);
+        for (name, group, guest) in here {
+            let (Some(present), Some(machine)) = (&group.assignment, self.machines.get(&name))
+            else {
+                continue;
+            };
+            let mut place = machine.place().clone();
+            place.assignment = present.at.to_string();
+            let task = Arc::new(Task {
+                place,
+                running: guest.running.clone(),
+                may_record: known.views.cluster.has_level(Level::THREE),
+                is_at_rest: !group.held && !present.released && group.migration.is_none(),
+                claimed: self.claimed(&known.views, &group.name),
+            });
+            let same = before
+                .remove(&name)
+                .filter(|one| one.assignment == present.at);
+            let same = same.map(|one| (one.tasks, one.findings));
+            let (tasks, findings) = same.unwrap_or_else(|| self.follow(&name, present.at));
+            let assigned = Assigned {
+                assignment: present.at,
+                task,
+                tasks,
+                hazards: machine.hazards().collect(),
+                findings,
+            };
+            self.assigned.insert(name, assigned);
+        }
+    }
+
+    /// The disks that the guest of this group must leave alone.
+    fn claimed(&self, views: &Views, own: &str) -> Claimed {
+        let cluster = &views.cluster;
+        let sets = cluster.disks.iter();
+        let sets = sets.flat_map(|set| [&set.present, &set.next, &set.wanted, &set.spares]);
+        let places = sets.flatten().chain(&cluster.next_disk);
+        let others = views.groups.values().filter(|group| group.name != own);
+        let of_resources = others.flat_map(|group| {
+            let all = group.resources.values().flat_map(|one| &one.parameters);
+            let all = all.filter(|(name, _)| DISK_PARAMETERS.contains(&name.as_str()));
+            let disks = all.flat_map(|(_, disks)| disks.split(',').map(str::trim));
+            let disks = disks.filter(|disk| disk.contains('/'));
+            disks.map(|disk| (disk.to_owned(), group.name.clone()))
+        });
+        let guests = self.machines.iter().filter(|((group, _), _)| group != own);
+        let of_guests = guests.flat_map(|((group, _), machine)| {
+            machine.claims().map(|name| (name.clone(), group.clone()))
+        });
+        Claimed {
+            quorum_disks: places
+                .map(|one| &one.wwid)
+                .chain(&cluster.disk)
+                .cloned()
+                .collect(),
+            of_groups: of_resources.chain(of_guests).collect(),
+        }
+    }
+
+    /// Starts the follower of one assignment. It ends when the returned sender is dropped.
+    fn follow(&self, name: &Name, assignment: Position) -> (Sender<Arc<Task>>, Findings) {
+        let (tasks, inbox) = channel::<Arc<Task>>();
+        let (inputs, report, name) = (self.inputs.clone(), Arc::clone(&self.report), name.clone());
+        let follow = move || {
+            let mut follower = Follower::default();
+            let propose =
+                |record: &Record| report(Report::Record(name.clone(), assignment, record.clone()));
+            let mut reported = Findings::default();
+            while let Ok(task) = inbox.recv() {
+                let task = inbox.try_iter().last().unwrap_or(task);
+                let findings = follower.look(&task, &propose);
+                findings.record.iter().for_each(propose);
+                if findings.is_off {
+                    report(Report::Off(name.clone(), assignment));
+                }
+                if findings != reported {
+                    reported = findings.clone();
+                    let _ended = inputs.send(Input::Found(name.clone(), assignment, findings));
+                }
+            }
+        };
+        let mut findings = Findings::default();
+        if let Err(why) = Builder::new().name("follower".into()).spawn(follow) {
+            findings
+                .faults
+                .push(format!("changes of its disks are not recorded: {why}"));
+        }
+        (tasks, findings)
+    }
+
+    fn report_notices(&mut self) {
+        let of_host = self
+            .machines
+            .values()
+            .flat_map(|machine| of_host(machine, &self.census));
+        let of_guests = self.assigned.iter().flat_map(|((group, _), one)| {
+            let faults = one.findings.faults.iter().map(|text| (Notice::Fault, text));
+            let warnings = one
+                .findings
+                .warnings
+                .iter()
+                .map(|text| (Notice::Warning, text));
+            let hazards = one.hazards.iter().map(|(notice, text)| (*notice, text));
+            let all = faults.chain(warnings).chain(hazards);
+            all.map(|(notice, text)| (notice.key(group), text.clone()))
+        });
+        let notices = joined(of_host.chain(of_guests));
+        if self.reported.as_ref() != Some(&notices) {
+            self.reported = Some(notices.clone());
+            (self.report)(Report::Notices(notices));
+        }
+    }
+}
