@@ -40,7 +40,7 @@ the second one.</description>
   <devices>
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
     <disk type="file" device="disk">
-      <driver name="qemu" type="raw" discard="unmap"/>
+      <driver name="qemu" type="raw" cache="none" discard="unmap"/>
       <source file="@IMAGE@"/>
       <target dev="vda" bus="virtio"/>
       <address type="pci" domain="0x0000" bus="0x04" slot="0x00" function="0x0"/>
