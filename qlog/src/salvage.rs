@@ -70,7 +70,7 @@ struct Source {
 }
 
 impl Source {
-    fn read<S: Storage>(from: &S) -> Result<Self, OpenError> {
+    fn read(from: &CheckedReads<'_>) -> Result<Self, OpenError> {
         let guards = crate::Guards::ALL_ON;
         let superblock = roots::newest(from, guards, &mut Vec::new())?;
         let (prefix, damage) = read(from, &superblock)?;

@@ -167,8 +167,8 @@ pub fn extract<S: Storage>(
     CheckedReads::pass(storage, |storage| read_content(storage, which))
 }
 
-fn read_content<S: Storage>(
-    storage: &S,
+fn read_content(
+    storage: &CheckedReads<'_>,
     which: Which<'_>,
 ) -> Result<Option<(Lsn, Vec<u8>)>, OpenError> {
     let stored = stored(storage)?;

@@ -109,7 +109,7 @@ pub fn inspect<S: Storage>(storage: &S, progress: Progress<'_>) -> Inspection {
     })
 }
 
-fn describe<S: Storage>(storage: &S, progress: Progress<'_>) -> Inspection {
+fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
     let watched = Watched::new(storage, progress);
     let storage = &watched;
     let found = superblocks::look(&storage);

@@ -21,7 +21,7 @@ pub fn look_ahead<S: Storage>(storage: &S) -> Result<(), OpenError> {
     CheckedReads::pass(storage, remember_checkpoint)
 }
 
-fn remember_checkpoint<S: Storage>(storage: &S) -> Result<(), OpenError> {
+fn remember_checkpoint(storage: &CheckedReads<'_>) -> Result<(), OpenError> {
     let superblock = roots::newest(storage, Guards::ALL_ON, &mut Vec::new())?;
     let shared = Frame::of(&superblock, Guards::ALL_ON);
     let mut notes = Vec::new();

@@ -303,8 +303,8 @@ fn read<S: Storage>(
     Ok(found.on(storage))
 }
 
-fn read_checked<S: Storage>(
-    storage: &S,
+fn read_checked(
+    storage: &CheckedReads<'_>,
     replay: &mut dyn Replay,
     guards: Guards,
     all_heads: bool,

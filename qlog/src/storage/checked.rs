@@ -38,20 +38,32 @@ impl Inconclusive {
 ///
 /// Reads that time out or lose their connection are repeated in smaller pieces. After the first
 /// failure that is not a medium error, every read fails at once and [`Self::check`] reports it.
-#[derive(Debug)]
-pub struct CheckedReads<'a, S> {
-    storage: &'a S,
+pub struct CheckedReads<'a> {
+    /// A trait object, so that the code for reading a log is compiled once for all storages.
+    storage: &'a dyn Storage,
     /// An offset that has been read.
     readable: OnceLock<u64>,
+    /// The first `EIO`. If no read succeeds at all, the device is taken to be offline.
+    io_error: OnceLock<(u64, ErrorKind, Inconclusive)>,
     failure: OnceLock<(u64, ErrorKind, Inconclusive)>,
 }
 
-impl<'a, S: Storage> CheckedReads<'a, S> {
+impl std::fmt::Debug for CheckedReads<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut fields = f.debug_struct("CheckedReads");
+        fields
+            .field("failure", &self.failure)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<'a> CheckedReads<'a> {
     /// Begins a pass.
-    pub const fn new(storage: &'a S) -> Self {
+    pub const fn new(storage: &'a dyn Storage) -> Self {
         Self {
             storage,
             readable: OnceLock::new(),
+            io_error: OnceLock::new(),
             failure: OnceLock::new(),
         }
     }
@@ -61,7 +73,11 @@ impl<'a, S: Storage> CheckedReads<'a, S> {
     /// # Errors
     /// An [inconclusive](OpenError::is_inconclusive) error. Discard what was derived from the reads.
     pub fn check(&self) -> Result<(), OpenError> {
-        match self.failure.get() {
+        let offline = self
+            .io_error
+            .get()
+            .filter(|_| self.readable.get().is_none());
+        match self.failure.get().or(offline) {
             None => Ok(()),
             Some((offset, kind, why)) => Err(OpenError::Read {
                 what: "the log",
@@ -73,7 +89,7 @@ impl<'a, S: Storage> CheckedReads<'a, S> {
 
     /// Runs a whole pass, and returns its result only if it can be trusted.
     pub(crate) fn pass<T>(
-        storage: &'a S,
+        storage: &'a dyn Storage,
         read: impl FnOnce(&Self) -> Result<T, OpenError>,
     ) -> Result<T, OpenError> {
         let checked = Self::new(storage);
@@ -133,7 +149,7 @@ fn is_transient(error: &io::Error) -> bool {
     kinds.contains(&error.kind()) && Inconclusive::of(error).is_none()
 }
 
-impl<S: Storage> Storage for CheckedReads<'_, S> {
+impl Storage for CheckedReads<'_> {
     fn region_bytes(&self) -> u64 {
         self.storage.region_bytes()
     }
@@ -156,7 +172,13 @@ impl<S: Storage> Storage for CheckedReads<'_, S> {
                     self.readable.get_or_init(|| offset);
                     return Ok(());
                 }
-                Err(error) if self.is_medium_error(&error) => return Err(error),
+                Err(error) if self.is_medium_error(&error) => {
+                    if error.raw_os_error() == Some(EIO) {
+                        let why = || (offset, error.kind(), Inconclusive(error.to_string()));
+                        self.io_error.get_or_init(why);
+                    }
+                    return Err(error);
+                }
                 Err(error) => self.failure.get_or_init(|| {
                     let inner = Inconclusive::of(&error).cloned();
                     let why = inner.unwrap_or_else(|| Inconclusive(error.to_string()));

@@ -90,7 +90,7 @@ fn fail_each_read(pass: impl Fn(Arc<Faulty>) -> Result<(), OpenError>) {
         || io::Error::from_raw_os_error(5),
     ];
     for error in errors {
-        for first in 1.. {
+        for first in 0.. {
             let fault = Box::new(move |number, _| (number >= first).then(error));
             let faulty = Arc::new(Faulty(Arc::clone(&log), AtomicUsize::new(0), fault));
             let result = pass(Arc::clone(&faulty));
