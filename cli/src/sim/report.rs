@@ -87,7 +87,7 @@ impl Report for Simulated {
                 }));
             }
         }
-        json!({
+        let mut document = json!({
             "seed": self.seed.to_string(),
             "nodes": self.nodes,
             "behaviour": self.behaviour.map(Behaviour::name),
@@ -129,7 +129,10 @@ impl Report for Simulated {
                 "violations": failed.violations,
                 "timeline": failed.timeline,
             })),
-        })
+        });
+        // One more key above would pass the macro's recursion limit.
+        document["excuses"] = json!(counts.excuses());
+        document
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
@@ -225,6 +228,10 @@ impl Simulated {
         writeln!(page, "{STRONG}faults{STRONG:#}")?;
         for (kind, count) in counts.faults() {
             writeln!(page, "  {:<24} {count:>12}", kind.name())?;
+        }
+        writeln!(page, "{STRONG}what the checkers excused{STRONG:#}")?;
+        for (what, count) in counts.excuses() {
+            writeln!(page, "  {what:<44} {count:>12}")?;
         }
         for mode in [Mode::Persistent, Mode::Spc2] {
             let taken = counts.transitions(mode);

@@ -1,6 +1,7 @@
 //! What happened in a world, counted: so that a claim is about things that happened, and not about seconds
 //! in which nothing did.
 
+use crate::arbitration::checkers::Excuse;
 use crate::arbitration::faults::FaultKind;
 use quorum_core::arbitration::{Guard, Mode, Stage};
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ pub struct Counts {
     transitions: [[u64; STAGES]; STAGES],
     transitions_spc2: [[u64; STAGES]; STAGES],
     guards: [u64; Guard::ALL.len()],
+    excuses: [u64; Excuse::ALL.len()],
     /// Inputs for which it was tried what each guard changes.
     pub guard_trials: u64,
 }
@@ -92,6 +94,7 @@ impl Default for Counts {
             transitions: [[0; STAGES]; STAGES],
             transitions_spc2: [[0; STAGES]; STAGES],
             guards: [0; Guard::ALL.len()],
+            excuses: [0; Excuse::ALL.len()],
             guard_trials: 0,
         }
     }
@@ -115,6 +118,18 @@ impl Counts {
     /// Without this guard the machine would have done something else.
     pub(crate) fn guard(&mut self, guard: Guard) {
         self.guards[guard as usize] += 1;
+    }
+
+    /// A checker has accepted an exception to its property.
+    pub(crate) fn excuse(&mut self, excuse: Excuse) {
+        self.excuses[excuse as usize] += 1;
+    }
+
+    /// How often the checkers accepted each exception, including those that never applied.
+    #[must_use]
+    pub fn excuses(&self) -> BTreeMap<&'static str, u64> {
+        let count = |excuse: Excuse| (excuse.name(), self.excuses[excuse as usize]);
+        Excuse::ALL.map(count).into()
     }
 
     /// How many faults there were.
@@ -188,6 +203,7 @@ impl Counts {
         };
         sums(&mut self.faults, &other.faults);
         sums(&mut self.guards, &other.guards);
+        sums(&mut self.excuses, &other.excuses);
         for (into, from) in self.transitions.iter_mut().zip(&other.transitions) {
             sums(into, from);
         }

@@ -19,6 +19,7 @@
 pub mod acknowledged;
 pub mod deposed_writes;
 pub mod earlier_owners;
+mod excuses;
 pub mod live_owner;
 pub mod one_owner;
 pub mod own_key;
@@ -27,6 +28,7 @@ pub mod self_stop;
 pub mod takes;
 pub mod terms;
 
+pub(crate) use excuses::Excuse;
 use quorum_core::Instant;
 use std::fmt;
 

@@ -87,6 +87,13 @@ impl OneOwner {
         self.acting.remove(&node);
     }
 
+    /// Whether this node and another one both act as owner, whatever their clocks did.
+    pub(crate) fn has_rival(&self, now: Instant, node: NodeNo) -> bool {
+        let acts = |acting: &Acting| acting.until > now || acting.clock_stood;
+        let mut all = self.acting.iter();
+        self.acting.contains_key(&node) && all.any(|(other, one)| *other != node && acts(one))
+    }
+
     fn alone(&mut self, now: Instant, node: NodeNo) -> Result<(), String> {
         self.acting
             .retain(|number, acting| *number == node || acting.until > now || acting.clock_stood);

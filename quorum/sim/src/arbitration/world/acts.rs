@@ -157,9 +157,9 @@ impl World {
         self.give(index, Input::PathChanged { path, usable: up });
         let node = &self.nodes[index];
         let reserves = node.out.iter().any(|out| out.verb == Verb::Spc2Reserve);
-        if must_reserve && !reserves && !self.is_hostile() {
+        if must_reserve && !reserves {
             let what = format!("n{number} has logged in again, and does not reserve first");
-            self.checkers.hold(Property::Terms, Err(what));
+            self.hold_unless_hostile(Property::Terms, Err(what));
         }
     }
 

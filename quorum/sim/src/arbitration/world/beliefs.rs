@@ -1,7 +1,7 @@
 //! What a node is told of its ownership, and what it may believe until when, told to the checkers of owners and writes.
 
 use super::{Tells, World};
-use crate::arbitration::checkers::Property;
+use crate::arbitration::checkers::{Excuse, Property};
 use crate::arbitration::disk::Nexus;
 use crate::arbitration::node::Belief;
 use crate::arbitration::words::{event_word, stopped_word};
@@ -94,7 +94,7 @@ impl World {
         if node.belief == Belief::Owner {
             let (number, until) = (node.number, node.acts_until());
             let found = self.checkers.one_owner.proved(now, number, until, fresh);
-            self.checkers.hold(Property::OneOwner, found);
+            self.hold_one_owner(number, found);
         }
     }
 
@@ -118,13 +118,14 @@ impl World {
         if may_be {
             if self.checkers.deposed_writes.revived(term) {
                 self.counts.revived += 1;
+                self.counts.excuse(Excuse::Revived);
             }
             self.checkers.live_owner.disk_trouble(self.now);
-        } else if !self.is_hostile() {
+        } else {
             let found = Err(format!(
                 "n{number} proves its term {term} after a later one began"
             ));
-            self.checkers.hold(Property::DeposedWrites, found);
+            self.hold_unless_hostile(Property::DeposedWrites, found);
         }
     }
 
@@ -140,6 +141,7 @@ impl World {
         if !fresh && node.stands_since <= self.held_at {
             // It is told of a win that is over: another one has held the disk since its clock stood still.
             node.term = 0;
+            self.counts.excuse(Excuse::LateWin);
             return;
         }
         self.note_revived_before(index);
@@ -171,12 +173,12 @@ impl World {
     fn counts_from(&mut self, index: usize) {
         let node = &self.nodes[index];
         let known = node.machine.as_ref().and_then(Arbitration::succession);
-        let Some(known) = known.filter(|_| !self.is_hostile()) else {
+        let Some(known) = known else {
             return;
         };
         let until = node.clock.when(known.earlier_owner_until);
         let found = self.checkers.earlier_owners.told(node.number, until);
-        self.checkers.hold(Property::EarlierOwners, found);
+        self.hold_unless_hostile(Property::EarlierOwners, found);
     }
 
     fn owner(&mut self, index: usize) {
@@ -213,6 +215,15 @@ impl World {
             }
             let how = stopped_word(stopped);
             let found = self.checkers.live_owner.lost_the_disk(now, number, &how);
+            if found.is_ok() {
+                self.counts.excuse(if self.is_hostile() {
+                    Excuse::HostileDisk
+                } else if self.checkers.live_owner.disk_was_troubled(now) {
+                    Excuse::DiskInTrouble
+                } else {
+                    Excuse::OwnerInTrouble
+                });
+            }
             self.checkers.hold(Property::LiveOwner, found);
         }
     }

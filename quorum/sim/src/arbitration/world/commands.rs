@@ -1,7 +1,7 @@
 //! A command: decided, sent, performed, answered; and what goes wrong with it on the way.
 
 use super::{Effect, Step, World};
-use crate::arbitration::checkers::Property;
+use crate::arbitration::checkers::{Excuse, Property};
 use crate::arbitration::disk::Nexus;
 use crate::arbitration::faults::{Fault, FaultKind};
 use crate::arbitration::node::{Ambush, Belief, Unsent as Held};
@@ -330,6 +330,9 @@ impl World {
             .checkers
             .own_key
             .after_effect(by, number, well, effect.verb.name(), still);
+        if found.is_ok() && !still {
+            self.counts.excuse(Excuse::KeyOfTroubledOwner);
+        }
         self.checkers.hold(Property::OwnKey, found);
     }
 }

@@ -5,7 +5,6 @@
 //! where the disk is lost, until the stop time after the last proof is over.
 
 use super::World;
-use crate::arbitration::checkers::Property;
 use crate::arbitration::node::Belief;
 use quorum_core::Machine as _;
 use quorum_core::arbitration::{self, Arbitration, Config, Stage};
@@ -134,7 +133,7 @@ impl World {
         let fresh = self.knows_the_time(index);
         let checker = &mut self.checkers.one_owner;
         let found = checker.told_owner(self.now, number, until, fresh);
-        self.checkers.hold(Property::OneOwner, found);
+        self.hold_one_owner(number, found);
     }
 
     // -------------------------------------------------------------- farewell

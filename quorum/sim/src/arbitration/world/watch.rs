@@ -1,7 +1,7 @@
 //! What a node has seen, sent and said, told to the checkers of its takes and of its terms.
 
 use super::World;
-use crate::arbitration::checkers::{Property, terms};
+use crate::arbitration::checkers::{Excuse, Property, terms};
 use crate::arbitration::disk::Nexus;
 use crate::arbitration::node::{Belief, Out};
 use quorum_core::Instant;
@@ -93,13 +93,26 @@ impl World {
     }
 
     fn hold_of(&mut self, index: usize, property: Property, found: Result<(), String>) {
-        if let Err(what) = found
-            && !self.is_hostile()
-        {
-            let number = self.nodes[index].number;
-            self.checkers
-                .hold(property, Err(format!("n{number} {what}")));
+        let number = self.nodes[index].number;
+        let found = found.map_err(|what| format!("n{number} {what}"));
+        self.hold_unless_hostile(property, found);
+    }
+
+    /// No property holds on a disk that does not do what it reports.
+    pub(super) fn hold_unless_hostile(&mut self, property: Property, found: Result<(), String>) {
+        if found.is_err() && self.is_hostile() {
+            self.counts.excuse(Excuse::HostileDisk);
+        } else {
+            self.checkers.hold(property, found);
         }
+    }
+
+    /// Keeps what the checker for one owner found about this node.
+    pub(super) fn hold_one_owner(&mut self, number: u8, found: Result<(), String>) {
+        if found.is_ok() && self.checkers.one_owner.has_rival(self.now, number) {
+            self.counts.excuse(Excuse::ClockStood);
+        }
+        self.checkers.hold(Property::OneOwner, found);
     }
 
     fn watch_step(&mut self, index: usize, from: Stage, to: Stage) -> Result<(), String> {

@@ -7,8 +7,8 @@
 //! written ([`crate::arbitration::log`]).
 
 use super::{Step, World};
-use crate::arbitration::checkers::Property;
 use crate::arbitration::checkers::deposed_writes::Landed;
+use crate::arbitration::checkers::{Excuse, Property};
 use crate::arbitration::disk::{Admission, Nexus};
 use crate::arbitration::faults::{FaultKind, late_max_ms};
 use crate::arbitration::log::{Done, Quorum, Spoil};
@@ -228,14 +228,18 @@ impl World {
 
     fn judge_landed(&mut self, token: u64, write: &Write) -> Landed {
         let landed = match self.checkers.deposed_writes.landed(token) {
-            Ok(landed) => landed,
-            Err(what) => {
-                // A disk that does not do what it says it did cannot keep anybody out.
-                if !self.is_hostile() {
-                    let node = write.node;
-                    let found = Err(format!("n{node}: {what}"));
-                    self.checkers.hold(Property::DeposedWrites, found);
+            Ok(landed) => {
+                match landed {
+                    Landed::Present => {}
+                    Landed::LetIn => self.counts.excuse(Excuse::LetInWrite),
+                    Landed::Exposed => self.counts.excuse(Excuse::ExposedWrite),
+                    Landed::Unbarred => self.counts.excuse(Excuse::UnbarredWrite),
                 }
+                landed
+            }
+            Err(what) => {
+                let found = Err(format!("n{}: {what}", write.node));
+                self.hold_unless_hostile(Property::DeposedWrites, found);
                 Landed::Unbarred
             }
         };
@@ -445,9 +449,7 @@ impl World {
                 let exposed = landed != Landed::Present;
                 let checker = &mut self.checkers.acknowledged;
                 let found = checker.acknowledged(token, write.term, exposed);
-                if !self.is_hostile() {
-                    self.checkers.hold(Property::Acknowledged, found);
-                }
+                self.hold_unless_hostile(Property::Acknowledged, found);
                 self.counts.acknowledged_exposed = self.checkers.acknowledged.exposed;
             }
             Some(_) | None => self.checkers.acknowledged.forgotten(token),

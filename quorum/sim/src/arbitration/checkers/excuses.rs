@@ -1,0 +1,49 @@
+//! The cases in which a checker accepts what would otherwise be a violation.
+//!
+//! The top of [`faults`](crate::arbitration::faults) gives the reason for each. Every use is
+//! counted, so the summary of a run shows how much the checkers let pass.
+
+/// A reason to accept what a checker has found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Excuse {
+    OwnerInTrouble,
+    DiskInTrouble,
+    KeyOfTroubledOwner,
+    ClockStood,
+    LateWin,
+    Revived,
+    ExposedWrite,
+    UnbarredWrite,
+    LetInWrite,
+    HostileDisk,
+}
+
+impl Excuse {
+    pub(crate) const ALL: [Self; 10] = [
+        Self::OwnerInTrouble,
+        Self::DiskInTrouble,
+        Self::KeyOfTroubledOwner,
+        Self::ClockStood,
+        Self::LateWin,
+        Self::Revived,
+        Self::ExposedWrite,
+        Self::UnbarredWrite,
+        Self::LetInWrite,
+        Self::HostileDisk,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::OwnerInTrouble => "owner stops after a fault of its own",
+            Self::DiskInTrouble => "owner stops after a fault of the disk",
+            Self::KeyOfTroubledOwner => "owner loses its key after a fault",
+            Self::ClockStood => "owner whose clock stood acts beside another",
+            Self::LateWin => "node whose clock stood learns of an old win",
+            Self::Revived => "deposed owner reserves an open disk",
+            Self::ExposedWrite => "old write lands through an open disk",
+            Self::UnbarredWrite => "old write lands without a barrier",
+            Self::LetInWrite => "old write lands after a late REGISTER",
+            Self::HostileDisk => "hostile disk breaks a property",
+        }
+    }
+}
