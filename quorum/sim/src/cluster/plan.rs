@@ -270,14 +270,10 @@ pub(super) fn heal(world: &mut World) {
                 world.hosts[number].standing,
                 Standing::Down | Standing::Seeking
             );
-            if is_out && world.belongs(*number) {
-                let has_left = world.checkers.history.was_asked_to_leave(*number)
-                    && world.hosts[number].node.as_ref().is_none_or(Node::has_left);
-                world.excuse(if has_left {
-                    Excuse::RestartAfterLeaving
-                } else {
-                    Excuse::RestartWithoutOwner
-                });
+            let has_left = world.checkers.history.was_asked_to_leave(*number)
+                && world.hosts[number].node.as_ref().is_none_or(Node::has_left);
+            if is_out && has_left && world.belongs(*number) {
+                world.excuse(Excuse::RestartAfterLeaving);
                 world.end(*number);
                 world.join(*number);
             }

@@ -32,8 +32,6 @@ pub(crate) enum Excuse {
     ReadsGoBack,
     /// A node that was asked to leave is restarted before the cluster must be healthy.
     RestartAfterLeaving,
-    /// Another node without an owner is restarted before the cluster must be healthy.
-    RestartWithoutOwner,
     /// A node that missed a recovery is emptied before the cluster must be healthy.
     EmptiedAfterRecovery,
     /// A cluster with hosted disks loses no machine at the end, because it has only one node.
@@ -43,12 +41,11 @@ pub(crate) enum Excuse {
 use Excuse::{
     CorruptedCopy, EmptiedAfterRecovery, FirstCopyFromOneDisk, KnownOnOneDisk,
     LogOfEarlierMembership, LostByRecovery, LostByTheDisk, OnAMajority, OnAMajorityBeforeAClaim,
-    OnAMajorityBeforeAWipe, OwnerWasRemoved, ReadsGoBack, RestartAfterLeaving, RestartWithoutOwner,
-    SingleNode,
+    OnAMajorityBeforeAWipe, OwnerWasRemoved, ReadsGoBack, RestartAfterLeaving, SingleNode,
 };
 
 impl Excuse {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 14] = [
         KnownOnOneDisk,
         LogOfEarlierMembership,
         OwnerWasRemoved,
@@ -61,7 +58,6 @@ impl Excuse {
         LostByRecovery,
         ReadsGoBack,
         RestartAfterLeaving,
-        RestartWithoutOwner,
         EmptiedAfterRecovery,
         SingleNode,
     ];
@@ -80,7 +76,6 @@ impl Excuse {
             LostByRecovery => "change is given up by a recovery",
             ReadsGoBack => "reads go back after lost writes",
             RestartAfterLeaving => "node that left is restarted to heal",
-            RestartWithoutOwner => "node without an owner is restarted to heal",
             EmptiedAfterRecovery => "node that missed a recovery is emptied to heal",
             SingleNode => "single node with hosted disks loses no machine",
         }
