@@ -66,7 +66,7 @@ fn a_second_node_with_the_owners_number_is_refused_and_the_owner_goes_on() {
         assert_eq!(stopped["reason"], "refused", "{stopped}");
         let (code, said) = twin.end();
         assert_eq!(code, Some(113), "{said}");
-        assert_eq!(count(&twin, "held"), 0);
+        assert_safe!(count(&twin, "held") == 0, "{:#?}", twin.seen);
         assert_eq!(world.registrations(), 1);
         owner.signal(Signal::SIGTERM);
         assert_eq!(owner.end().0, Some(0));

@@ -89,6 +89,7 @@ fn of_three_contenders_one_wins_and_the_others_end_with_24() {
                 ended.filter(Option::is_none).count() <= 1
             });
         }
+        test_support::assert_safe!(owners <= 1, "{owners} owners");
         assert_eq!(owners, 1);
     });
 }

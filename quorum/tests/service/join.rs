@@ -76,11 +76,16 @@ fn all_nodes_of_a_cluster_join_at_once() {
         move || join(&node, &token, b"please", within)
     };
     std::thread::scope(|scope| {
-        let all: Vec<_> = (0..ALL).map(|_| scope.spawn(joins(BOUND))).collect();
+        let patient = || {
+            let join = joins(BOUND);
+            // A failure would otherwise show only as a guest that never came.
+            scope.spawn(move || join().expect("it is let in"))
+        };
+        let all: Vec<_> = (0..ALL).map(|_| patient()).collect();
         let waiting: Vec<_> = (0..ALL)
             .map(|_| came.recv_timeout(BOUND).unwrap())
             .collect();
-        let last = scope.spawn(joins(BOUND));
+        let last = patient();
         let impatient = joins(Duration::from_millis(300))().unwrap_err();
         assert!(matches!(impatient, JoinError::Crowded), "{impatient:?}");
         for guest in waiting {
@@ -90,7 +95,7 @@ fn all_nodes_of_a_cluster_join_at_once() {
             .unwrap()
             .welcome(b"welcome".to_vec());
         for one in all.into_iter().chain([last]) {
-            assert_eq!(one.join().unwrap().unwrap(), b"welcome");
+            assert_eq!(one.join().unwrap(), b"welcome");
         }
     });
 }
