@@ -6,6 +6,7 @@
 //! | `slots` | the threads of each disk |
 //! | `finder` | how this host names a disk |
 //! | `last_set` | remembers the set of disks outside of the database |
+//! | `seat_writer` | writes the seat in the background |
 //! | `release` | gives every disk back when the cluster is destroyed |
 //! | `reports` | what the journal gets |
 //! | `set` | what `status`, `plan` and `cluster check` say of a set of disks |
@@ -19,6 +20,7 @@ mod giving_up;
 mod last_set;
 mod release;
 mod reports;
+mod seat_writer;
 mod set;
 mod sight;
 mod slots;
@@ -42,11 +44,11 @@ use quorum_core::tenancy::custody::{
 };
 use quorum_core::views::DiskPlace;
 use reports::Reports;
+use seat_writer::SeatWriter;
 use slots::OpenSlot;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The disks that this node has to do with.
@@ -58,9 +60,7 @@ pub(super) struct Disks {
     seat: disk::Seat,
     /// The set of disks that is kept with the seat.
     last_set: Option<LastSet>,
-    /// So many times the seat was to be written, and the last of them that was.
-    seats: u64,
-    seat_written: Arc<Mutex<u64>>,
+    seat_writer: SeatWriter,
     reports: Reports,
     silence: Silence,
     pub(super) giving_up: GivingUp,
@@ -85,8 +85,7 @@ impl Disks {
             slots: BTreeMap::new(),
             seat: own.clone(),
             last_set,
-            seats: 0,
-            seat_written: Arc::default(),
+            seat_writer: SeatWriter::default(),
             reports: Reports::default(),
             silence: Silence::default(),
             giving_up: GivingUp::default(),
@@ -126,7 +125,12 @@ impl Disks {
         let alone = self.silence.told();
         let waits = self.custody.has_given_disks_up();
         let waits = waits.then(|| giving_up::TROUBLE.to_owned());
-        let troubles = [alone, self.reports.unseen(), waits];
+        let troubles = [
+            alone,
+            self.reports.unseen(),
+            waits,
+            self.seat_writer.trouble(),
+        ];
         troubles.into_iter().flatten().collect()
     }
 }
@@ -222,6 +226,9 @@ impl Service {
 
     /// The node lives, so its disks are defended; and whatever that has proved is news.
     pub(super) fn look_at_disk(&mut self) {
+        if self.ending.is_none() && self.disks.seat_writer.take_retry() {
+            self.write_seat();
+        }
         let marks = self.node.key_marks(now());
         let Disks { custody, slots, .. } = &mut self.disks;
         for (slot, one) in slots {
@@ -292,26 +299,8 @@ impl Service {
         }
     }
 
-    /// Nothing waits for it. The last seat stays, however slow the disk is.
     fn write_seat(&mut self) {
-        self.disks.seats += 1;
-        let (number, written) = (self.disks.seats, Arc::clone(&self.disks.seat_written));
-        let (seat, state, journal) = (self.seat.clone(), self.state.clone(), self.journal.clone());
-        let set = self.disks.last_set.clone();
-        let write = move || {
-            let mut written = written.lock().unwrap_or_else(PoisonError::into_inner);
-            if *written > number {
-                return;
-            }
-            *written = number;
-            let mut kept = seat.write(&state);
-            if let Some(set) = set {
-                kept = kept.and(last_set::write(&state, &seat, &set));
-            }
-            if let Err(why) = kept {
-                journal.tell(telling::trouble("state", why.to_string()));
-            }
-        };
-        let _begun = std::thread::Builder::new().name("seat".into()).spawn(write);
+        let (folder, set) = (self.state.clone(), self.disks.last_set.clone());
+        self.disks.seat_writer.write(folder, self.seat.clone(), set);
     }
 }

@@ -178,3 +178,26 @@ fn a_node_that_hears_at_once_that_its_disk_was_lost_and_won_again_gives_orders()
     drop(service);
     std::fs::remove_dir_all(folder).unwrap();
 }
+
+#[test]
+fn a_seat_that_could_not_be_written_is_reported_and_written_later() {
+    let folder = folder("seat");
+    let mut service = service(&folder);
+    let state = service.state.clone();
+    let is_reported = |service: &Service| service.disks.seat_writer.trouble().is_some();
+    // Unlike missing permissions, a file in the place of the folder stops root too.
+    service.state = folder.join("file");
+    std::fs::write(&service.state, "").unwrap();
+    service.seat.wwid = Some("another disk".into());
+    service.write_seat();
+    wait(|| is_reported(&service));
+    service.state = state;
+    wait(|| {
+        service.look_at_disk();
+        !is_reported(&service)
+    });
+    let seat = Seat::read(&service.state).unwrap().unwrap();
+    assert_eq!(seat.wwid.as_deref(), Some("another disk"));
+    drop(service);
+    std::fs::remove_dir_all(folder).unwrap();
+}

@@ -1,0 +1,85 @@
+//! Writes the seat and the last set of disks in the background, and reports failures.
+//!
+//! The deciding thread must not wait for the state folder. A failed write is repeated, because the
+//! change that caused it happens only once, and a stale seat can name a disk that is gone.
+
+use super::super::Seat;
+use super::last_set;
+use crate::host::now;
+use quorum_core::Instant;
+use quorum_core::tenancy::custody::LastSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The pause after a failed write.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct SeatWriter {
+    /// The number of the last write that was ordered.
+    ordered: u64,
+    /// The number of the last write that began. A write holds this lock until it ends.
+    begun: Arc<Mutex<u64>>,
+    failure: Arc<Mutex<Option<Failure>>>,
+}
+
+struct Failure {
+    why: String,
+    /// `None` while the next attempt is under way.
+    retry_at: Option<Instant>,
+}
+
+impl SeatWriter {
+    /// Starts a write. A later one wins, however slow the folder is.
+    pub(super) fn write(&mut self, folder: PathBuf, seat: Seat, set: Option<LastSet>) {
+        self.ordered += 1;
+        let (number, begun) = (self.ordered, Arc::clone(&self.begun));
+        let failure = Arc::clone(&self.failure);
+        let write = move || {
+            let mut begun = lock(&begun);
+            if *begun > number {
+                return;
+            }
+            *begun = number;
+            let mut written = seat.write(&folder);
+            if let Some(set) = set {
+                written = written.and(last_set::write(&folder, &seat, &set));
+            }
+            *lock(&failure) = written.err().map(Failure::of);
+        };
+        if let Err(why) = std::thread::Builder::new().name("seat".into()).spawn(write) {
+            *lock(&self.failure) = Some(Failure::of(why));
+        }
+    }
+
+    /// Whether the last write failed and must be ordered again now. True once for each failure.
+    pub(super) fn take_retry(&self) -> bool {
+        let mut failure = lock(&self.failure);
+        let due = |failure: &mut Failure| failure.retry_at.take_if(|at| *at <= now());
+        failure.as_mut().and_then(due).is_some()
+    }
+
+    /// The problem for `status`, until a write succeeds.
+    pub(super) fn trouble(&self) -> Option<String> {
+        let why = lock(&self.failure).as_ref()?.why.clone();
+        Some(format!(
+            "this node cannot record which quorum disks it uses, and may not find them after a \
+             restart: {why}; check its state folder"
+        ))
+    }
+}
+
+impl Failure {
+    fn of(why: io::Error) -> Self {
+        Self {
+            why: why.to_string(),
+            retry_at: Some(now() + RETRY_AFTER),
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
