@@ -319,7 +319,11 @@ impl Membership {
         if age(since) >= lease {
             return;
         }
-        let end = |since: Instant| now + self.elsewhere(lease.saturating_sub(age(since)));
+        // A grant without any time left must not postpone the node's end in the book.
+        let end = |since: Instant| match lease.saturating_sub(age(since)) {
+            left if left.is_zero() => Instant::ZERO,
+            left => now + self.elsewhere(left),
+        };
         let acts = proof.filter(|_| position.is_some());
         let (runs_end, acts_end) = (end(runs), acts.map(|proof| end(proof.min(runs))));
         let grant = Grant {

@@ -38,7 +38,7 @@ pub(super) struct Peer {
     /// The last heartbeat of this node's present life that it has acknowledged.
     acknowledged: Option<u64>,
     pub(super) says: Says,
-    applied: Position,
+    pub(super) applied: Position,
     /// By which change it knows the quorum disk.
     pub(super) disk_since: Option<DiskSince>,
     /// The owner grants it a lease.

@@ -50,6 +50,8 @@ pub(super) struct Succession {
     heir: Option<NodeNumber>,
     /// No network has led to this node since its host was switched on: it looks for others when one does.
     waits_for_link: bool,
+    /// This node received no changes from its last owner.
+    lags: bool,
 }
 
 impl Succession {
@@ -68,6 +70,7 @@ impl Succession {
             for_another_side: false,
             heir: None,
             waits_for_link: false,
+            lags: false,
         }
     }
 
@@ -75,7 +78,7 @@ impl Succession {
     pub(super) fn owns(&mut self, me: NodeNumber) {
         (self.owner, self.granted_at) = (Some(me), None);
         (self.contending, self.suspected, self.parked) = (false, false, false);
-        self.in_line = false;
+        (self.in_line, self.lags) = (false, false);
         self.keeps_the_disk();
     }
 
@@ -93,6 +96,11 @@ impl Membership {
     /// The owner is to give the disk to this node; none when it keeps it. The others leave it the first turn.
     pub const fn heir(&mut self, heir: Option<NodeNumber>) {
         self.succession.heir = heir;
+    }
+
+    /// Records whether this node receives no changes from its owner.
+    pub(crate) const fn lags(&mut self, lags: bool) {
+        self.succession.lags = lags;
     }
 
     /// Whether this node can hear nobody at all, since no network has led to it from its boot on.
@@ -340,9 +348,14 @@ impl Membership {
             peer.takes_part() && (!is_split || self.lacks_an_owner_too(**node))
         });
         let before = peers.clone().filter(|(node, _)| **node < self.me).count();
-        let all = peers.count() + 1;
+        let all = peers.clone().count() + 1;
         let waited = self.listener.heed().since(self.succession.ends());
         let turn = waited.as_nanos() / self.times.turn().as_nanos().max(1);
+        // A node that received no changes could probably not pass them on either.
+        let is_ahead = |(_, peer): (_, &Peer)| peer.applied > self.applied;
+        if self.succession.lags && turn == 0 && peers.clone().any(is_ahead) {
+            return false;
+        }
         if let Some(heir) = self.heir_of_parked().filter(|_| turn == 0) {
             return heir == self.me;
         }

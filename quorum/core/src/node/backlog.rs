@@ -3,11 +3,15 @@
 //! Heartbeats and changes use different ports, and changes need larger packets, so a firewall or a
 //! small MTU can stop only the changes. Such a member keeps its lease and its groups, but it would
 //! never learn of a new assignment. It therefore gets none.
+//!
+//! A new owner extends no lease of a node that has not received its epoch. When that lease is over,
+//! the node's groups are frozen. It then counts as lost, so that they fail over.
 
 use super::{Node, Now};
 use crate::Instant;
 use crate::ids::{Life, NodeNumber, Position};
 use crate::membership::{Role, Seen};
+use crate::placement;
 use std::collections::BTreeMap;
 
 /// The nodes that are behind, this one included. Most catch up within a heartbeat.
@@ -32,8 +36,10 @@ impl Node {
         if role == (Role::Member { owner: from }) {
             let me = (self.me, Some(self.life));
             self.compare(now.at, me, own, peer.applied, is_linked);
+            let lags = self.lagging(now.at).any(|node| node == self.me);
+            self.membership.lags(lags);
         } else {
-            // Members need no connection to each other.
+            // A member reports a missing connection to another member as a gap.
             let is_linked = is_linked || self.term.is_none();
             self.compare(now.at, (from, peer.life), peer.applied, own, is_linked);
         }
@@ -90,5 +96,27 @@ impl Node {
         lasting
             .map(|(node, _)| *node)
             .filter(move |node| owner.is_some_and(|owner| owner != *node) && is_member(*node))
+    }
+
+    /// Tells the planner which members lag, and which of them have lost their lease for that.
+    pub(super) fn mark_lagging(&self, now: Instant, seen: &mut placement::Seen) {
+        for number in self.lagging(now) {
+            let Some(node) = self
+                .name_of(number)
+                .and_then(|name| seen.nodes.get_mut(name))
+            else {
+                continue;
+            };
+            node.set_lagging();
+            if node.end_is_over {
+                (node.member, node.life) = (false, None);
+            }
+        }
+    }
+
+    /// Whether this node has a connection for changes to that one.
+    #[must_use]
+    pub fn is_connected(&self, node: NodeNumber) -> bool {
+        self.links.contains(&node)
     }
 }

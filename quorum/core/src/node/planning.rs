@@ -143,6 +143,12 @@ impl Node {
         self.seen_of(now, None)
     }
 
+    /// The same without any group, which takes no time in proportion to their number.
+    #[must_use]
+    pub fn seen_nodes(&self, now: Instant) -> Seen {
+        self.seen_of(now, Some(&BTreeSet::new()))
+    }
+
     /// How this group stands. It looks at no group that does not matter for that.
     #[must_use]
     pub fn state_of(&self, now: Now, group: &str) -> Option<State> {
@@ -192,11 +198,7 @@ impl Node {
             states: &self.states,
         };
         let mut seen = state::seen(now, &myself, &known, groups);
-        for name in self.lagging(now).filter_map(|node| self.name_of(node)) {
-            if let Some(node) = seen.nodes.get_mut(name) {
-                node.set_lagging();
-            }
-        }
+        self.mark_lagging(now, &mut seen);
         seen
     }
 

@@ -224,7 +224,10 @@ impl Runner {
     pub fn lease(&mut self, now: Instant, runs_until: Instant, acts_until: Instant) {
         if runs_until > self.runs_until {
             self.runs_until = runs_until;
-            self.outbox.push_back(Order::Prolong(runs_until));
+            // The owner does not book a grant that has no time left.
+            if runs_until > now {
+                self.outbox.push_back(Order::Prolong(runs_until));
+            }
         }
         self.acts_until = acts_until;
         self.look(now);
