@@ -5,7 +5,7 @@ use super::moves::of;
 use super::{Setting, code};
 use crate::ids::NodeNumber;
 use crate::level::Level;
-use crate::placement::may_run;
+use crate::placement::{can_own, may_run};
 use crate::views::{Edit, Group, Named, fields_of, key};
 
 impl Judge<'_> {
@@ -187,9 +187,9 @@ impl Judge<'_> {
         }
         let heirs = views.nodes.values().filter(|node| {
             let may_own = node.admitted.is_none() && !node.evicted && !node.leaving;
-            let is_member = node.name != name && self.seen.is_member(&node.name);
+            let is_able = node.name != name && can_own(views, self.seen, &node.name);
             let may_run = |group| may_run(self.database, self.seen, group, node);
-            may_own && is_member && !node.paused && on_disk.clone().all(may_run)
+            may_own && is_able && !node.paused && on_disk.clone().all(may_run)
         });
         let heir = heirs.min_by_key(|node| node.number)?;
         Some(&heir.name)

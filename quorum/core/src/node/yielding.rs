@@ -150,27 +150,15 @@ impl Node {
         }
     }
 
-    /// Whether one of these nodes has a wanted group or may get one. While no group is wanted, any
-    /// node that is not paused counts.
     fn can_work(&self, now: Now, side: BTreeSet<NodeNumber>) -> bool {
         let views = &self.views.views;
         let nodes = views.nodes.values();
         let nodes: Vec<_> = nodes.filter(|node| side.contains(&node.number)).collect();
-        let mut wanted = views.groups.values().filter(|one| one.wanted).peekable();
-        let all_paused = nodes.iter().all(|node| node.paused || node.leaving);
-        if wanted.peek().is_none() {
-            return !all_paused;
-        }
-        let has = |group: &Group| {
-            let present = group.assignment.as_ref().filter(|one| !one.released);
-            present.is_some_and(|one| nodes.iter().any(|node| node.name == one.node))
-        };
-        let may_get = |group: &Group| {
+        placement::can_work(views, &nodes, |group: &Group| {
             let seen = self.seen_of(now.at, Some(&[group.name.clone()].into()));
             let database = self.copy().database();
             let may_run = |node| placement::may_run(database, &seen, group, node);
             nodes.iter().copied().any(may_run)
-        };
-        wanted.any(|group| has(group) || !all_paused && may_get(group))
+        })
     }
 }

@@ -3,7 +3,7 @@
 use super::board::{Board, FAILURE_PERIOD, MOVES_PERIOD};
 use super::{Clock, Guard, Guards, NodeSeen, Seen};
 use crate::database::Database;
-use crate::views::{Group, Node, Resource};
+use crate::views::{Group, Node, Resource, Views};
 use std::fmt;
 use std::time::Duration;
 
@@ -83,6 +83,21 @@ pub(crate) fn may_run(database: &Database, seen: &Seen, group: &Group, node: &No
     let board = Board::new(database, seen, next, Clock::default(), Guards::ALL_ON);
     let obstacle = board.obstacle(group, node);
     obstacle.is_none_or(|why| matches!(why, Obstacle::DiskIsWith(_)))
+}
+
+/// Whether one of these nodes has a wanted group or may get one. While no group is wanted, any node
+/// that is not paused counts.
+pub(crate) fn can_work(views: &Views, side: &[&Node], may_get: impl Fn(&Group) -> bool) -> bool {
+    let mut wanted = views.groups.values().filter(|one| one.wanted).peekable();
+    let all_paused = side.iter().all(|node| node.paused || node.leaving);
+    if wanted.peek().is_none() {
+        return !all_paused;
+    }
+    let has = |group: &Group| {
+        let present = group.assignment.as_ref().filter(|one| !one.released);
+        present.is_some_and(|one| side.iter().any(|node| node.name == one.node))
+    };
+    wanted.any(|group| has(group) || !all_paused && may_get(group))
 }
 
 impl<'a> Board<'a> {

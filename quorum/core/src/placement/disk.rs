@@ -4,7 +4,7 @@
 //! the one in it has taken the disk. So the order needs no time limit.
 
 use super::board::{Board, Draft};
-use super::{Guard, Order};
+use super::{Guard, Order, can_own};
 use crate::views::Group;
 
 impl Board<'_> {
@@ -28,7 +28,7 @@ impl Board<'_> {
         let order = self.views.cluster.hand_over.as_ref()?;
         let node = self.views.nodes.get(&order.to);
         let able = node.is_some_and(|node| !node.leaving && !node.evicted)
-            && self.seen.is_member(&order.to);
+            && can_own(self.views, self.seen, &order.to);
         let held = self
             .groups_on_it()
             .any(|group| group.held && group.assignment.is_some());

@@ -2,7 +2,7 @@
 
 use super::board::Board;
 use super::supposed::{disk_fails, network_fails, node_fails};
-use super::{Clock, Guards, Order, Seen, disk_goes_to, plan, state_of};
+use super::{Clock, Guards, NoQuorum, Order, Seen, Votes, disk_goes_to, plan, state_of};
 use crate::database::{Database, Effect};
 use crate::migration::{Migration, Stage, Step, StepSeen, Verdict};
 use crate::views::Group;
@@ -57,21 +57,34 @@ const ROUNDS_MAX: usize = 64;
 /// A migration is opened, quiets its group, copies, switches and ends.
 const ROUNDS_OF_GUEST: usize = 5;
 
-/// What would come of this.
+/// What would come of this, if the cluster keeps its quorum. [`Votes::forecast`] also checks that.
 #[must_use]
 pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -> Forecast {
+    Votes::default().forecast(database, seen, clock, what)
+}
+
+pub(super) fn outcome(
+    votes: &Votes,
+    database: &Database,
+    seen: &Seen,
+    clock: Clock,
+    what: &WhatIf,
+) -> Result<Forecast, NoQuorum> {
     let before = running(database, seen);
     if *what == WhatIf::DiskFails {
-        return without_disk(&before, &disk_fails(database.views(), seen));
+        return Ok(without_disk(&before, &disk_fails(database.views(), seen)));
     }
     let mut database = database.picture();
     let mut seen = seen.clone();
     let mut next = database.position();
     match what {
-        WhatIf::NodeFails(name) => node_fails(database.views(), &mut seen, &mut next, name),
+        WhatIf::NodeFails(name) => {
+            votes.without(name).map_or(Ok(()), Err)?;
+            node_fails(database.views(), &mut seen, &mut next, name);
+        }
         WhatIf::NetworkFails { network, node } => {
-            let views = database.views();
-            network_fails(views, &mut seen, &mut next, network, node.as_deref());
+            let cluster = (&database, votes);
+            network_fails(cluster, &mut seen, &mut next, network, node.as_deref())?;
         }
         WhatIf::Change(effects) => {
             database = database.with(effects);
@@ -133,10 +146,10 @@ pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -
             },
         }
     });
-    Forecast {
+    Ok(Forecast {
         fates: fates.collect(),
         orders,
-    }
+    })
 }
 
 /// Nothing is ordered without the disk.

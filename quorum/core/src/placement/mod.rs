@@ -19,21 +19,25 @@ mod copies;
 mod disk;
 mod failback;
 mod forecast;
+mod gaps;
 mod group;
 mod guards;
 mod migrating;
 mod nodes;
 mod room;
 mod seen;
+mod split;
 mod standing;
 mod supposed;
 mod together;
 mod votes;
 mod waits;
 
-pub(crate) use candidates::may_run;
 pub use candidates::{Obstacle, avoided};
+pub(crate) use candidates::{can_work, may_run};
 pub use forecast::{Fate, Forecast, WhatIf, forecast, if_its_node_fails};
+pub use gaps::Gap;
+pub(crate) use gaps::can_own;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use room::{capacity, taken};

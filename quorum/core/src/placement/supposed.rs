@@ -1,10 +1,11 @@
 //! What a failure does to what is seen, before the planner is asked: a node, a network, the quorum disk.
 
-use super::{FailureSeen, NodeSeen, Seen};
+use super::split::Split;
+use super::{FailureSeen, NoQuorum, NodeSeen, Seen, Votes};
+use crate::database::Database;
 use crate::ids::Position;
-use crate::views::{Group, Network, Node, Views};
+use crate::views::{Group, Network, Views};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
 
 /// The node is silent, and all its leases are over.
 pub(super) fn node_fails(views: &Views, seen: &mut Seen, next: &mut Position, name: &str) {
@@ -26,39 +27,51 @@ pub(super) fn node_fails(views: &Views, seen: &mut Seen, next: &mut Position, na
     }
 }
 
-/// The network fails, for one node or for all. Whoever hears the owner of the quorum disk nowhere else is lost, and an address
-/// in that network reaches no client.
+/// The network fails, for one node or for all. The nodes that the owner then does not hear are lost.
+///
+/// # Errors
+/// If a node is missing, and no side has a quorum.
 pub(super) fn network_fails(
-    views: &Views,
+    (database, votes): (&Database, &Votes),
     seen: &mut Seen,
     next: &mut Position,
     network: &str,
     only: Option<&str>,
-) {
+) -> Result<(), NoQuorum> {
+    let views = database.views();
     let Some(network) = views.networks.get(network) else {
-        return;
+        return Ok(());
     };
+    addresses_fail(views, seen, network, only);
+    let split = Split {
+        database,
+        seen,
+        network,
+        only,
+    };
+    let owners = split.owners();
+    let with_quorum = owners.iter().find(|one| votes.after(&split, one).is_none());
+    let Some(owner) = with_quorum.or(owners.first()) else {
+        return Ok(());
+    };
+    let lack = votes.after(&split, owner);
+    let lost = split.lost_by(owner).into_iter();
+    let (owner, lost): (_, Vec<_>) = (
+        owner.name.clone(),
+        lost.map(|one| one.name.clone()).collect(),
+    );
+    for node in lost {
+        node_fails(views, seen, next, &node);
+    }
+    seen.owner = owner;
+    // While all nodes hear each other, groups keep running without a quorum.
+    let is_node_missing = views.nodes.keys().any(|node| !seen.is_member(node));
+    lack.filter(|_| is_node_missing).map_or(Ok(()), Err)
+}
+
+/// No client reaches the groups' addresses in this network.
+fn addresses_fail(views: &Views, seen: &mut Seen, network: &Network, only: Option<&str>) {
     let is_hit = |node: &str| only.is_none_or(|only| only == node);
-    let owner = seen.owner.clone();
-    let cut_off = views.nodes.values().filter(|node| {
-        let is_one = seen.is_member(&node.name) && node.name != owner;
-        let is_between = is_hit(&node.name) || is_hit(&owner);
-        let owner = views.nodes.get(&owner);
-        is_one && is_between && owner.is_some_and(|owner| !meet(views, owner, node, network))
-    });
-    let cut_off: Vec<&str> = cut_off.map(|node| node.name.as_str()).collect();
-    // An owner that no network leads to gives the disk to a node that one does.
-    let gives_way = !cut_off.is_empty()
-        && only == Some(owner.as_str())
-        && views
-            .nodes
-            .get(&owner)
-            .is_some_and(|node| addresses(node).all(|address| network.prefix.has(address)));
-    let cut_off = if gives_way {
-        vec![owner.as_str()]
-    } else {
-        cut_off
-    };
     for group in views.groups.values().filter(|group| is_in(group, network)) {
         let why = format!("{} has failed", network.name);
         let report = seen.groups.entry(group.name.clone()).or_default();
@@ -76,9 +89,6 @@ pub(super) fn network_fails(
             });
         }
     }
-    for node in cut_off {
-        node_fails(views, seen, next, node);
-    }
 }
 
 /// Has the group an address there?
@@ -87,28 +97,6 @@ fn is_in(group: &Group, network: &Network) -> bool {
     addresses
         .into_iter()
         .any(|address| network.prefix.has(address))
-}
-
-fn addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
-    let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
-    addresses.map(|address: SocketAddr| address.ip())
-}
-
-/// Do these nodes hear each other anywhere but there?
-fn meet(views: &Views, one: &Node, other: &Node, failed: &Network) -> bool {
-    let networks = |node: &Node| -> Vec<Option<String>> {
-        let good = addresses(node)
-            .filter(|address| !failed.prefix.has(*address) && views.serves_cluster(*address));
-        let name = |address| {
-            views
-                .network_of(address)
-                .map(|network| network.name.clone())
-        };
-        good.map(name).collect()
-    };
-    // Networks that nobody has named may be the same.
-    let others = networks(other);
-    networks(one).iter().any(|network| others.contains(network))
 }
 
 /// The quorum disk does not answer. Everything runs on while all nodes hear each other; the groups that would not, each with

@@ -4,11 +4,11 @@
 //! so every lease ends and no group fails over. Every forecast for an operator goes through
 //! [`Votes`], which asks the planner only if the quorum survives.
 
-use super::forecast::running;
-use super::supposed::network_fails;
-use super::{Clock, Fate, Forecast, Seen, WhatIf, forecast};
+use super::forecast::{outcome, running};
+use super::split::Split;
+use super::{Clock, Fate, Forecast, NodeSeen, Seen, WhatIf};
 use crate::database::Database;
-use crate::views::{DiskSet, Views};
+use crate::views::{DiskSet, Node};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
@@ -20,6 +20,8 @@ pub struct Votes {
     set: DiskSet,
     /// By the disks' world-wide names.
     hosts: BTreeMap<String, Host>,
+    /// The members, with what each has reported about the disks.
+    members: BTreeMap<String, NodeSeen>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,11 +41,16 @@ pub struct NoQuorum {
     pub needed: usize,
     /// The machines whose disks are lost. A shared disk has its own name here.
     pub lost: Vec<String>,
+    /// A surviving node, if enough disks work and no survivor reaches them.
+    pub unreached_by: Option<String>,
 }
 
 impl fmt::Display for NoQuorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (voters, needed, lost) = (self.voters, self.needed, self.lost.join(" and "));
+        if let Some(node) = &self.unreached_by {
+            return write!(f, "no quorum for {node}, which would not reach {lost}");
+        }
         if voters == 1 {
             return write!(
                 f,
@@ -62,8 +69,29 @@ impl Votes {
     /// otherwise.
     #[must_use]
     pub fn new(set: DiskSet) -> Self {
-        let hosts = BTreeMap::new();
-        Self { set, hosts }
+        Self {
+            set,
+            ..Self::default()
+        }
+    }
+
+    /// Records the members, and which disks each of them does not reach.
+    pub fn members(&mut self, seen: &Seen) {
+        let members = seen.nodes.iter().filter(|(_, node)| node.member);
+        let members = members.map(|(name, node)| (name.clone(), node.clone()));
+        self.members = members.collect();
+    }
+
+    /// The name of this disk for people, if it belongs to the set and responds to this node.
+    #[must_use]
+    pub fn name_if_responding(&self, wwid: &str) -> Option<&str> {
+        let place = self.set.place(wwid)?;
+        self.responds(wwid).then(|| place.short_name())
+    }
+
+    fn responds(&self, wwid: &str) -> bool {
+        self.host_responds(wwid)
+            .unwrap_or_else(|| self.set.responds(wwid))
     }
 
     /// Records that a node or a witness hosts this disk at these addresses, and whether the disk
@@ -86,20 +114,34 @@ impl Votes {
     /// The missing majority, if it is missing already.
     #[must_use]
     pub fn now(&self) -> Option<NoQuorum> {
-        self.unless(|_| false)
+        self.lack(|_| true)
     }
 
-    /// The missing majority, if this machine failed.
+    /// The missing majority, if this machine failed. One of the other members must reach it.
     #[must_use]
     pub fn without(&self, machine: &str) -> Option<NoQuorum> {
-        self.unless(|host| host.machine == machine)
+        let survives = |wwid: &str| {
+            self.hosts
+                .get(wwid)
+                .is_none_or(|host| host.machine != machine)
+        };
+        self.lack(survives).or_else(|| {
+            let survivors = self.members.iter().filter(|(name, _)| *name != machine);
+            let lacks = survivors.map(|(name, node)| {
+                let lack = self.lack(|wwid| survives(wwid) && node.reaches_disk(wwid))?;
+                let unreached_by = Some(name.clone());
+                Some(NoQuorum {
+                    unreached_by,
+                    ..lack
+                })
+            });
+            lacks.collect::<Option<Vec<_>>>()?.into_iter().next()
+        })
     }
 
-    fn unless(&self, fails: impl Fn(&Host) -> bool) -> Option<NoQuorum> {
-        let responds = |wwid: &str| match self.hosts.get(wwid) {
-            Some(host) => host.responds && !fails(host),
-            None => self.set.responds(wwid),
-        };
+    /// The missing majority, if only those of the responding disks count that pass this test.
+    fn lack(&self, counts: impl Fn(&str) -> bool) -> Option<NoQuorum> {
+        let responds = |wwid: &str| self.responds(wwid) && counts(wwid);
         if self.set.present.is_empty() || self.set.decides(responds) {
             return None;
         }
@@ -116,34 +158,25 @@ impl Votes {
             voters: self.set.present.len(),
             needed: self.set.needed(),
             lost,
+            unreached_by: None,
         })
     }
 
-    /// The missing majority after a failure that also takes a node away from the owner. While all
-    /// nodes hear each other, groups keep running without a quorum.
-    fn after(&self, views: &Views, seen: &Seen, what: &WhatIf) -> Option<NoQuorum> {
-        let (network, only) = match what {
-            WhatIf::NodeFails(node) => return self.without(node),
-            WhatIf::NetworkFails { network, node } => (network, node.as_deref()),
-            WhatIf::Change(_) | WhatIf::DiskFails => return None,
+    /// The missing majority, if this node were the owner after a network's failure.
+    pub(super) fn after(&self, split: &Split<'_>, owner: &Node) -> Option<NoQuorum> {
+        let nodes = &split.database.views().nodes;
+        let reaches = |host: &Host| match nodes.get(&host.machine) {
+            Some(node) => split.talk(owner, node),
+            None => split.reaches(owner, &host.addresses),
         };
-        let (mut after, mut position) = (seen.clone(), crate::ids::Position::START);
-        network_fails(views, &mut after, &mut position, network, only);
-        let prefix = views.networks.get(network)?.prefix;
-        let hits_owner = only.is_none_or(|only| only == after.owner);
-        let mut nodes = views.nodes.keys();
-        let is_node_missing = nodes.any(|node| !after.is_member(node));
-        let lack = self.unless(|host| {
-            if views.nodes.contains_key(&host.machine) {
-                seen.is_member(&host.machine) && !after.is_member(&host.machine)
-            } else {
-                hits_owner && host.addresses.iter().all(|address| prefix.has(*address))
-            }
-        });
-        lack.filter(|_| is_node_missing)
+        let reported = self.members.get(&owner.name);
+        self.lack(|wwid| {
+            self.hosts.get(wwid).is_none_or(reaches)
+                && reported.is_none_or(|node| node.reaches_disk(wwid))
+        })
     }
 
-    /// What would come of this: the planner's [`forecast`], unless the quorum would be lost.
+    /// What would come of this: what the planner would do, unless the quorum would be lost.
     #[must_use]
     pub fn forecast(
         &self,
@@ -152,10 +185,11 @@ impl Votes {
         clock: Clock,
         what: &WhatIf,
     ) -> Forecast {
-        let Some(lack) = self.after(database.views(), seen, what) else {
-            return forecast(database, seen, clock, what);
+        let lack = match outcome(self, database, seen, clock, what) {
+            Ok(forecast) => return forecast,
+            Err(lack) => lack,
         };
-        let cure = if lack.voters == 1 {
+        let cure = if lack.voters == 1 && !self.hosts.is_empty() {
             "; a witness would prevent that (qctl witness --help)"
         } else {
             ""
@@ -173,5 +207,46 @@ impl Votes {
             orders: Vec::new(),
             fates: fates.collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DiskSet, NodeSeen, Seen, Votes};
+    use crate::placement::Gap;
+    use crate::views::DiskPlace;
+
+    /// Three members and three shared disks; each of these nodes does not reach these disks.
+    fn votes(gaps: &[(&str, &[&str])]) -> Votes {
+        let place = |name: &str| DiskPlace::new(name.into(), name.into(), None);
+        let mut votes = Votes::new(DiskSet::of(["x", "y", "z"].map(place).into()));
+        let mut seen = Seen::default();
+        for name in ["a", "b", "c"] {
+            let disks = gaps.iter().filter(|(node, _)| *node == name);
+            let disks = disks.flat_map(|(_, disks)| *disks);
+            let faults = disks.map(|disk| Gap::Disk((*disk).into()).entry(String::new()).0);
+            let node = NodeSeen {
+                member: true,
+                faults: faults.map(|key| (key, "no answer".into())).collect(),
+                ..NodeSeen::default()
+            };
+            seen.nodes.insert(name.into(), node);
+        }
+        votes.members(&seen);
+        votes
+    }
+
+    #[test]
+    fn a_failover_needs_one_survivor_that_reaches_a_majority() {
+        assert_eq!(
+            votes(&[("b", &["x", "y"]), ("c", &["z"])]).without("a"),
+            None
+        );
+        let cut_off = votes(&[("b", &["x", "y"]), ("c", &["y", "z"])]);
+        assert_eq!(
+            cut_off.without("a").map(|lack| lack.to_string()).as_deref(),
+            Some("no quorum for b, which would not reach x and y")
+        );
+        assert_eq!((cut_off.without("b"), cut_off.now()), (None, None));
     }
 }

@@ -61,3 +61,26 @@ fn every_node_reports_it_and_it_keeps_its_groups() {
     }
     assert_eq!(world.runs("web"), Some(first));
 }
+
+#[test]
+fn its_groups_fail_over_when_it_misses_the_epoch_of_a_new_owner() {
+    let (mut world, [owner, first, second]) = cluster();
+    block(&mut world, owner, first);
+    world.diskless.insert(first);
+    world.kill(owner);
+    world.until("web runs on the new owner", |world| {
+        world.runs_on("web", second)
+    });
+    assert_eq!(world.owner(), Some(second));
+}
+
+#[test]
+fn a_paused_owner_does_not_hand_it_the_disk() {
+    let (mut world, [owner, first, second]) = cluster();
+    block(&mut world, owner, first);
+    world.wait(Duration::from_secs(10));
+    let (node, keep) = (world.name(owner), false);
+    world.ask(owner, Verb::PauseNode { node, keep });
+    world.wait(Duration::from_secs(10));
+    assert_eq!(world.owner(), Some(second));
+}

@@ -59,6 +59,8 @@ pub(crate) struct World {
     pub(crate) levels: BTreeMap<NodeNumber, Level>,
     /// These exchange heartbeats, but no messages.
     pub(crate) blocked: BTreeSet<NodeNumber>,
+    /// These do not reach the disk.
+    pub(crate) diskless: BTreeSet<NodeNumber>,
     /// These have no freezer.
     by_signals: BTreeSet<NodeNumber>,
     answers: BTreeMap<u64, Answer>,
@@ -95,6 +97,7 @@ impl World {
             until: BTreeMap::new(),
             unplugged: BTreeSet::new(),
             blocked: BTreeSet::new(),
+            diskless: BTreeSet::new(),
             levels: BTreeMap::new(),
             by_signals: by_signals.iter().copied().collect(),
             answers: BTreeMap::new(),
@@ -249,6 +252,7 @@ impl World {
 
     fn disk(&mut self, me: NodeNumber, order: DiskOrder) {
         match order {
+            DiskOrder::Contend if self.diskless.contains(&me) => {}
             DiskOrder::Contend if !self.disk.contenders.contains(&me) => {
                 self.disk.contenders.insert(me);
                 let registered = self.now;
@@ -454,6 +458,11 @@ impl World {
         running
             .find(|(node, name)| name == group && alive(node))
             .map(|(node, _)| *node)
+    }
+
+    /// Whether this node has started the group. Another one may still have a frozen instance.
+    pub(crate) fn runs_on(&self, group: &str, node: NodeNumber) -> bool {
+        self.running.contains_key(&(node, group.to_owned()))
     }
 
     pub(crate) fn name(&self, node: NodeNumber) -> String {

@@ -2,14 +2,18 @@
 
 use super::World;
 use super::first::{GROUPS, node_name};
+use super::plan::pick;
 use super::sets::place;
 use crate::clock::Clock;
 use crate::rng::Rng;
 use quorum_core::arbitration::Mode;
+use quorum_core::change::{Change, Verb};
+use quorum_core::ids::Position;
 use quorum_core::placement::{Votes, WhatIf};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::DiskSet;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// Long enough for a failover, and for a change of the set of disks after it.
@@ -18,8 +22,16 @@ const SETTLE: Duration = Duration::from_secs(15);
 /// The number of the witness's disk.
 const WITNESS: u8 = 6;
 
+/// The networks, each by the third byte of its addresses.
+const LAN: u8 = 0;
+const HEART: u8 = 1;
+
 /// Each running group, with its node.
 type Places = BTreeMap<String, String>;
+
+fn address(network: u8, machine: u8) -> IpAddr {
+    IpAddr::from([10, 0, network, machine])
+}
 
 fn cluster(seed: u64, nodes: u8, is_hosted: bool, has_witness: bool) -> World {
     let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
@@ -46,22 +58,20 @@ fn places(world: &World) -> Places {
     running.collect()
 }
 
-/// Where the owner expects the groups to run after this node has failed.
-fn forecast(world: &World, owner: u8, failing: u8) -> Places {
+/// Where the owner expects the groups to run after this.
+fn forecast(world: &World, owner: u8, what: &WhatIf) -> Places {
     let node = world.hosts[&owner].node.as_ref().expect("the owner runs");
     let first = || DiskSet::of(vec![place("wwid-1")]);
     let mut votes = Votes::new(node.views().cluster.disks.clone().unwrap_or_else(first));
     for machine in world.all().into_iter().chain([WITNESS]) {
         if let Some(disk) = world.disk_of(machine) {
             let (wwid, responds) = (format!("wwid-{machine}"), !world.is_silent(disk, owner));
-            votes.host(&wwid, &node_name(machine), Vec::new(), responds);
+            let addresses = [LAN, HEART].map(|network| address(network, machine));
+            votes.host(&wwid, &node_name(machine), addresses.into(), responds);
         }
     }
-    let (seen, what) = (
-        node.seen(world.shows(owner)),
-        WhatIf::NodeFails(node_name(failing)),
-    );
-    let forecast = votes.forecast(node.copy().database(), &seen, world.wall(), &what);
+    let seen = node.seen(world.shows(owner));
+    let forecast = votes.forecast(node.copy().database(), &seen, world.wall(), what);
     let mut expected = places(world);
     for fate in forecast.fates {
         match fate.to {
@@ -85,7 +95,8 @@ fn every_forecast_of_a_node_failure_comes_true() {
         machines.extend(has_witness.then_some(WITNESS));
         while let Some(owner) = world.owner().filter(|_| !places(&world).is_empty()) {
             let failing = machines.swap_remove(super::sets::index(&mut rng, machines.len()));
-            let expected = (failing != WITNESS).then(|| forecast(&world, owner, failing));
+            let what = WhatIf::NodeFails(node_name(failing));
+            let expected = (failing != WITNESS).then(|| forecast(&world, owner, &what));
             match world.disk_of(failing) {
                 Some(disk) => world.switch_off(failing, disk),
                 None => world.kill(failing),
@@ -103,4 +114,132 @@ fn every_forecast_of_a_node_failure_comes_true() {
         failovers >= 20 && lost_quorums >= 10,
         "{failovers}, {lost_quorums}"
     );
+}
+
+/// Names two networks. All nodes are in `lan`, and these are also in `heart`.
+fn wire(world: &mut World, in_heart: &BTreeSet<u8>) {
+    for (name, network) in [("lan", LAN), ("heart", HEART)] {
+        let (network, prefix) = (name.to_owned(), format!("{}/24", address(network, 0)));
+        world.ask_for(1, Verb::AddNetwork { network, prefix });
+    }
+    for node in in_heart {
+        let [lan, heart] = [LAN, HEART].map(|network| address(network, *node));
+        let key = format!("nodes/{}/addresses", node_name(*node));
+        let entries = vec![(key, format!("{lan}:3343,{heart}:3343").into())];
+        world.ask_for(1, Verb::SetConfig { entries });
+    }
+    world.run(SETTLE);
+}
+
+/// Takes `lan` from one node, or from all.
+fn fail_lan(world: &mut World, in_heart: &BTreeSet<u8>, only: Option<u8>) {
+    let all = world.all();
+    for node in only.map_or_else(|| all.clone(), |only| vec![only]) {
+        if in_heart.contains(&node) {
+            let others = all.iter().copied().filter(|one| !in_heart.contains(one));
+            let others: Vec<u8> = others.collect();
+            world.network.cut_between(&[node], &others);
+        } else {
+            world.unplug(node);
+        }
+    }
+    world.relink_all_soon();
+}
+
+/// The groups that run, and the nodes that run them. When several nodes are lost at once, the order
+/// in which their leases end decides which of their groups goes to which of these nodes.
+fn spread(places: &Places) -> (Vec<&String>, Vec<&String>) {
+    let mut nodes: Vec<&String> = places.values().collect();
+    nodes.sort();
+    (places.keys().collect(), nodes)
+}
+
+/// Pauses a node, and compares that with its forecast.
+fn pause(world: &mut World, number: u8, seed: u64) {
+    let owner = world.owner().expect("a healthy cluster has an owner");
+    let verb = Verb::PauseNode {
+        node: node_name(number),
+        keep: false,
+    };
+    let node = world.hosts[&owner].node.as_ref().expect("the owner runs");
+    let (database, seen) = (node.copy().database(), node.seen(world.shows(owner)));
+    let next = Position {
+        place: database.position().place + 1,
+        ..database.position()
+    };
+    let effects = Change::from(verb.clone()).judge(database, &seen, next);
+    let what = WhatIf::Change(effects.expect("another node can take its groups"));
+    let expected = forecast(world, owner, &what);
+    world.ask_for(owner, verb);
+    world.run(SETTLE);
+    assert_eq!(places(world), expected, "seed {seed}, {number} is paused");
+}
+
+#[test]
+fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
+    let seeds = std::env::var("SEEDS").map_or(48, |text| text.parse().expect("SEEDS is a number"));
+    let (mut outvoted, mut lost_quorums) = (0, 0);
+    for seed in 0..seeds {
+        let mut rng = Rng(seed);
+        let nodes = 2 + u8::try_from(seed % 4).expect("it is small");
+        let (is_hosted, has_witness) = (seed / 4 % 3 > 0, seed / 4 % 3 > 1);
+        let mut world = cluster(seed, nodes, is_hosted, has_witness);
+        let all = world.all();
+        // An owner that keeps a link and loses the others is the rare case, so it gets help.
+        let is_in = |node: &u8| {
+            rng.chance(if world.owner() == Some(*node) {
+                750
+            } else {
+                350
+            })
+        };
+        let in_heart: BTreeSet<u8> = all.iter().copied().filter(is_in).collect();
+        wire(&mut world, &in_heart);
+        if rng.chance(300) {
+            pause(&mut world, pick(&mut rng, &all), seed);
+        }
+        let owner = world.owner().expect("a healthy cluster has an owner");
+        let any = pick(&mut rng, &all);
+        let only = pick(&mut rng, &[None, Some(owner), Some(owner), Some(any)]);
+        let what = WhatIf::NetworkFails {
+            network: "lan".into(),
+            node: only.map(node_name),
+        };
+        let expected = forecast(&world, owner, &what);
+        let before = places(&world);
+        fail_lan(&mut world, &in_heart, only);
+        world.run(SETTLE);
+        let case = format!("seed {seed}: owner {owner}, heart {in_heart:?}, {what:?}");
+        assert!(!world.is_broken(), "{case}");
+        assert_eq!(spread(&places(&world)), spread(&expected), "{case}");
+        let stays = |(group, node): &(&String, &String)| expected.get(*group) == Some(node);
+        for (group, node) in before.iter().filter(stays) {
+            assert_eq!(places(&world)[group], *node, "{case}");
+        }
+        let has_changed = world.owner().is_some_and(|now| now != owner);
+        outvoted += usize::from(has_changed && in_heart.contains(&owner));
+        lost_quorums += usize::from(expected.is_empty());
+    }
+    assert!(
+        outvoted >= 2 && lost_quorums >= 2,
+        "{outvoted}, {lost_quorums}"
+    );
+}
+
+#[test]
+fn every_forecast_of_a_disk_failure_comes_true() {
+    for (seed, is_one_off) in [(0, false), (1, true)] {
+        let mut world = cluster(seed, 3, false, false);
+        if is_one_off {
+            world.kill(3);
+            world.run(SETTLE);
+        }
+        let owner = world.owner().expect("the cluster has an owner");
+        let expected = forecast(&world, owner, &WhatIf::DiskFails);
+        let all = world.all();
+        world.silent.extend(all);
+        world.run(SETTLE);
+        assert_eq!(places(&world), expected, "seed {seed}");
+        assert_eq!(expected.is_empty(), is_one_off);
+    }
 }

@@ -429,15 +429,7 @@ pub(super) fn open(
     bound: Duration,
     command_bound: Duration,
 ) -> Result<(Disk, Lun), String> {
-    let options = Options {
-        bound,
-        purpose,
-        initiator: seat.initiator.as_deref(),
-        chap_file: seat.chap_file.as_deref(),
-        ..Options::default()
-    };
-    let disk = crate::service::hosted::open(&seat.disk, &options, seat.cluster.1, seat.node);
-    let mut disk = disk.map_err(|why| why.to_string())?;
+    let mut disk = open_disk(seat, purpose, bound)?;
     let device = disk.paths.iter_mut().find_map(|path| path.device.take());
     let device = device.ok_or("no path to the disk reads and writes blocks by itself")?;
     let hosted = DiskName::parse(&seat.disk).map(|_| seat.times.self_stop);
@@ -447,6 +439,23 @@ pub(super) fn open(
         None => whole,
     };
     Ok((disk, lun))
+}
+
+fn open_disk(seat: &Seat, purpose: Purpose, bound: Duration) -> Result<Disk, String> {
+    let options = Options {
+        bound,
+        purpose,
+        initiator: seat.initiator.as_deref(),
+        chap_file: seat.chap_file.as_deref(),
+        ..Options::default()
+    };
+    let disk = crate::service::hosted::open(&seat.disk, &options, seat.cluster.1, seat.node);
+    disk.map_err(|why| why.to_string())
+}
+
+/// The world-wide name of the disk. Unlike [`reach`], it does not ask for the disk's blocks.
+pub(in crate::service) fn identify(seat: &Seat, bound: Duration) -> Result<Option<String>, String> {
+    Ok(open_disk(seat, Purpose::Verb, bound)?.identity.wwid)
 }
 
 /// The world-wide name of the disk, when it answers.

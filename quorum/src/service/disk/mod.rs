@@ -17,7 +17,7 @@ mod rehearsal;
 mod writer;
 
 pub use contender::Contender;
-pub(in crate::service) use contender::{make, reach};
+pub(in crate::service) use contender::{identify, make, reach};
 pub use quorum_core::tenancy::custody::{Brought, Ended};
 pub(in crate::service) use rehearsal::rehearse;
 pub use writer::{Claim, Writer};

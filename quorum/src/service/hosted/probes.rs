@@ -18,6 +18,10 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 
+/// Now and then a question is padded beyond a jumbo frame, to find a link that drops large packets.
+const PADDED_BYTES: usize = 10_000;
+const PADDED_EVERY: u64 = 5;
+
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// The probes of one node. Dropping it ends their threads.
@@ -104,8 +108,12 @@ impl Probes {
 }
 
 fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
-    loop {
-        let roster = serde_json::to_vec(&lock(probe).roster).unwrap_or_default();
+    for round in 0u64.. {
+        let mut roster = serde_json::to_vec(&lock(probe).roster).unwrap_or_default();
+        let has_answered = matches!(lock(probe).result, Some(Ok(())));
+        if !has_answered || round.is_multiple_of(PADDED_EVERY) {
+            roster.resize(roster.len().max(PADDED_BYTES), b' ');
+        }
         let asked = Instant::now();
         let answer = link.ask(&Request::Roster(roster), asked + ANSWER_MAX);
         let pause = answer.as_ref().map_or(PAUSE_AFTER_FAILURE, |_| PAUSE);

@@ -28,6 +28,7 @@ mod duplicates;
 mod failures;
 mod fitness;
 mod followed;
+mod gaps;
 mod guests;
 mod held;
 mod hosting;
@@ -199,6 +200,7 @@ pub struct Service {
     // The quorum disks.
     disks: Disks,
     sights: Sights,
+    gaps: gaps::Gaps,
     hosting: hosting::Hosting,
 
     // Changes of address.
@@ -257,6 +259,7 @@ impl Service {
             self.ask_node();
             self.mind_seat();
             self.mind_hosted_disks();
+            self.mind_gaps();
             let clock = clock();
             if self.node.next_deadline().is_some_and(|due| clock.at >= due) {
                 self.node.tick(clock);

@@ -144,8 +144,9 @@ impl Service {
             };
             (network.name.clone(), interface)
         });
-        let networks: BTreeMap<String, Interface> = networks.collect();
+        let mut networks: BTreeMap<String, Interface> = networks.collect();
         self.tell_of_faults(&networks);
+        networks.extend(self.gaps.entries());
         self.node.networks(clock(), networks);
     }
 

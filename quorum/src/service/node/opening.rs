@@ -253,6 +253,7 @@ impl Service {
             },
             disks,
             sights: Sights::default(),
+            gaps: super::gaps::Gaps::default(),
             hosting,
             alerts,
             journal,

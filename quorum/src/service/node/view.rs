@@ -12,7 +12,7 @@ use crate::service::events::time_text;
 use quorum_core::Instant;
 use quorum_core::membership::Role;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{self, Seen, Standing, State, Votes, WhatIf};
+use quorum_core::placement::{self, Gap, NodeSeen, Seen, Standing, State, Votes, WhatIf};
 use quorum_core::resource;
 use quorum_core::times::ClusterTimes;
 use std::collections::BTreeMap;
@@ -87,6 +87,9 @@ pub(super) fn status(
     }
     problems.extend(lagging(node, now));
     problems.extend(super::guests::problems(node, &seen));
+    if owner.is_some() {
+        problems.extend(gaps(&seen, votes));
+    }
     // Whoever names a single node for a group wants it to have nowhere else to go.
     let is_pinned = |group: &Group| {
         let group = node.views().groups.get(&group.name);
@@ -104,7 +107,7 @@ pub(super) fn status(
     // The cause is among the problems already, or is a cluster of two without a witness.
     for one in nodes
         .iter()
-        .filter(|one| votes.without(&one.name).is_some())
+        .filter(|one| owner.is_none() || votes.without(&one.name).is_some())
     {
         let there = groups
             .iter_mut()
@@ -149,12 +152,33 @@ fn lagging(node: &Node, now: Now) -> impl Iterator<Item = String> {
         let one = nodes.find(|one| one.number == number)?;
         let heartbeats: SocketAddr = one.addresses.first()?.parse().ok()?;
         Some(format!(
-            "{} receives no changes, so it gets no new group: check that its UDP port {} is open, \
-             and the MTU",
+            "{} receives no changes, so it gets no new group: check that UDP port {} is open \
+             between it and the owner, and the MTU",
             one.name,
             heartbeats.port().saturating_add(1)
         ))
     })
+}
+
+/// A problem for each quorum disk or member that works, and that a member does not reach.
+fn gaps(seen: &Seen, votes: &Votes) -> Vec<String> {
+    // A member that has just returned may still be in the reports of the others.
+    const SETTLED: Duration = Duration::from_secs(5);
+    let is_settled = |node: &NodeSeen| node.member && node.up_for >= SETTLED;
+    let mut problems = Vec::new();
+    for (name, node) in seen.nodes.iter().filter(|(_, node)| node.member) {
+        problems.extend(node.gaps().filter_map(|(gap, why)| {
+            let what = match gap {
+                Gap::Disk(wwid) => format!("the quorum disk {}", votes.name_if_responding(&wwid)?),
+                Gap::Node(other) if seen.nodes.get(&other).is_some_and(is_settled) => other,
+                _ => return None,
+            };
+            Some(format!(
+                "{name} does not reach {what}, which a failover may need: {why}"
+            ))
+        }));
+    }
+    problems
 }
 
 fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDocument> {

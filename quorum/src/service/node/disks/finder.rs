@@ -80,6 +80,20 @@ impl Finder {
 
     /// The first name that leads to that disk: one that was given on this host, the seat's, the cluster's, or udev's.
     pub(in crate::service::node) fn find(&self, place: &DiskPlace) -> Result<String, String> {
+        self.find_by(place, |seat| disk::reach(seat, LOOK_MAX))
+    }
+
+    /// Checks that a name leads to that disk, by its identity alone.
+    pub(in crate::service::node) fn probe(&self, place: &DiskPlace) -> Result<(), String> {
+        let found = self.find_by(place, |seat| disk::identify(seat, LOOK_MAX));
+        found.map(drop)
+    }
+
+    fn find_by(
+        &self,
+        place: &DiskPlace,
+        identify: impl Fn(&disk::Seat) -> Result<Option<String>, String>,
+    ) -> Result<String, String> {
         let given = DiskNames::read(&self.seat.state_dir);
         let given = given
             .map_err(|why| format!("{FILE}: {why}"))?
@@ -101,7 +115,7 @@ impl Finder {
         let mut names: Vec<String> = names.into_iter().flatten().collect();
         names.dedup();
         for name in names {
-            let found = disk::reach(&self.seat_at(&name, place), LOOK_MAX);
+            let found = identify(&self.seat_at(&name, place));
             if matches!(&found, Ok(Some(wwid)) if *wwid == place.wwid) {
                 return Ok(name);
             }

@@ -34,7 +34,7 @@ impl Service {
     ) {
         let (Verb::PauseNode { node, .. }
         | Verb::LeaveNode { node }
-        | Verb::EvictNode { node, yes: true }) = &verb
+        | Verb::EvictNode { node, .. }) = &verb
         else {
             return self.make(ask, verb, goal, Vec::new());
         };
@@ -44,7 +44,7 @@ impl Service {
             });
             return self.make(ask, verb, goal, warning.into_iter().collect());
         }
-        if only_looks(&ask) {
+        if only_looks(&ask) || matches!(verb, Verb::EvictNode { yes: false, .. }) {
             return self.make(ask, verb, goal, Vec::new());
         }
         // A move would change the position that `--if` names. The owner makes it after the change then.

@@ -1,19 +1,65 @@
 //! The votes of the quorum disks as this node sees them, and the warning before a planned stop.
 
 use crate::host::now;
+use crate::service::hosted::DiskName;
 use crate::service::node::Service;
 use quorum_core::membership::Role;
-use quorum_core::placement::{NoQuorum, Votes};
-use quorum_core::views::DiskSet;
+use quorum_core::placement::{Gap, NoQuorum, Votes};
+use quorum_core::views::{DiskPlace, DiskSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 impl Service {
     pub(in crate::service::node) fn votes(&self) -> Votes {
-        let recorded = self.node.views().cluster.disks.clone();
+        let mut votes = self.own_votes();
+        votes.members(&self.node.seen_nodes(now()));
+        votes
+    }
+
+    /// The set of disks; for a cluster that has only ever had one shared disk, a set of that one.
+    fn shared_set(&self) -> Option<DiskSet> {
+        let cluster = &self.node.views().cluster;
+        cluster.disks.clone().or_else(|| {
+            let wwid = cluster.disk.clone().filter(|_| !self.seat.without_disk)?;
+            let place = DiskPlace::new(wwid, self.seat.disk.clone(), self.seat.log_bytes);
+            Some(DiskSet::of(vec![place]))
+        })
+    }
+
+    /// The disks with a vote that no machine of the cluster hosts.
+    pub(in crate::service::node) fn shared_disks(&self) -> Vec<DiskPlace> {
+        let set = self.shared_set().unwrap_or_default();
+        let shared = set
+            .voters()
+            .filter(|one| DiskName::parse(&one.name).is_none());
+        // A disk without a world-wide name cannot be recognised.
+        let named = shared.filter(|one| one.wwid.contains('.'));
+        named.cloned().collect()
+    }
+
+    /// The hosted disks whose probes have failed for this long, each with the reason.
+    pub(in crate::service::node) fn unreached_hosted_disks(
+        &self,
+        lasted: Duration,
+    ) -> Vec<(Gap, String)> {
         if self.hosting.own.is_none() {
-            return recorded.map(Votes::new).unwrap_or_default();
+            return Vec::new();
         }
+        let hosts = self.hosts();
+        let gaps = hosts.candidates().filter_map(|host| {
+            self.hosting.probes.failure(host.disk.fingerprint, lasted)?;
+            let port = host.disk.addresses.first()?.port();
+            let why = format!("check that TCP port {port} is open between them, and the MTU");
+            Some((Gap::Disk(host.disk.place(self.hosting.cluster).wwid), why))
+        });
+        gaps.collect()
+    }
+
+    fn own_votes(&self) -> Votes {
+        if self.hosting.own.is_none() {
+            return self.shared_set().map(Votes::new).unwrap_or_default();
+        }
+        let recorded = self.node.views().cluster.disks.clone();
         let hosts = self.hosts();
         let set = recorded.unwrap_or_else(|| DiskSet::of(hosts.choice.layout().disks.clone()));
         // Only an owner keeps the record of unresponsive disks up to date.

@@ -1,0 +1,73 @@
+//! What a member cannot reach, and would need if the owner failed.
+//!
+//! A member talks only to the owner, so nothing in its daily work shows that it has lost a quorum
+//! disk or another member. Each member therefore checks, and reports its gaps with its state.
+
+use super::{NodeSeen, Seen};
+use crate::node::Interface;
+use crate::views::Views;
+
+/// Something that a member does not reach.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[non_exhaustive]
+pub enum Gap {
+    /// A quorum disk, by its world-wide name.
+    Disk(String),
+    /// Another member, by its name.
+    Node(String),
+}
+
+impl Gap {
+    /// The gap as an entry of a node's networks. No network can have such a name, and owners of
+    /// all versions pass the entry on.
+    #[must_use]
+    pub fn entry(&self, why: String) -> (String, Interface) {
+        let fault = Some(why);
+        let interface = Interface {
+            fault,
+            ..Interface::default()
+        };
+        (self.key(), interface)
+    }
+
+    fn key(&self) -> String {
+        match self {
+            Self::Disk(wwid) => format!("(disk) {wwid}"),
+            Self::Node(name) => format!("(node) {name}"),
+        }
+    }
+
+    fn from_key(key: &str) -> Option<Self> {
+        match key.split_once(' ')? {
+            ("(disk)", wwid) => Some(Self::Disk(wwid.to_owned())),
+            ("(node)", name) => Some(Self::Node(name.to_owned())),
+            _ => None,
+        }
+    }
+}
+
+impl NodeSeen {
+    /// What the node does not reach, each with the reason.
+    pub fn gaps(&self) -> impl Iterator<Item = (Gap, &str)> {
+        let faults = self.faults.iter();
+        faults.filter_map(|(key, why)| Some((Gap::from_key(key)?, why.as_str())))
+    }
+
+    pub(super) fn reaches_disk(&self, wwid: &str) -> bool {
+        !self.faults.contains_key(&Gap::Disk(wwid.to_owned()).key())
+    }
+}
+
+/// Whether this member could take the quorum disks and pass changes on to all other members.
+pub(crate) fn can_own(views: &Views, seen: &Seen, name: &str) -> bool {
+    let Some(node) = seen.nodes.get(name).filter(|node| node.member) else {
+        return false;
+    };
+    let reaches_disks = match (&views.cluster.disks, &views.cluster.disk) {
+        (Some(set), _) => set.decides(|wwid| node.reaches_disk(wwid)),
+        (None, disk) => disk.as_ref().is_none_or(|wwid| node.reaches_disk(wwid)),
+    };
+    let mut gaps = node.gaps();
+    let misses_member = gaps.any(|(gap, _)| matches!(gap, Gap::Node(one) if seen.is_member(&one)));
+    reaches_disks && !misses_member && !node.is_lagging()
+}

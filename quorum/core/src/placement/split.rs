@@ -1,0 +1,132 @@
+//! How a failed network divides the nodes, and which side then has the quorum disk.
+//!
+//! This predicts what the rules in `node/yielding.rs` do. The simulator compares the two.
+
+use super::candidates::{can_work, may_run};
+use super::seen::Seen;
+use crate::database::Database;
+use crate::level::Level;
+use crate::views::{Group, Network, Node, Purpose};
+use std::net::{IpAddr, SocketAddr};
+
+/// The members of a cluster after a network has failed, for one node or for all.
+pub(super) struct Split<'a> {
+    pub(super) database: &'a Database,
+    pub(super) seen: &'a Seen,
+    pub(super) network: &'a Network,
+    pub(super) only: Option<&'a str>,
+}
+
+impl<'a> Split<'a> {
+    /// The nodes that could be the owner afterwards. The first one that reaches enough quorum
+    /// disks will be.
+    pub(super) fn owners(&self) -> Vec<&'a Node> {
+        let Some(owner) = self.database.views().nodes.get(&self.seen.owner) else {
+            return Vec::new();
+        };
+        let (near, far): (Vec<_>, Vec<_>) = self.members().partition(|one| self.talk(owner, one));
+        let (mut better, mut others): (Vec<&Node>, Vec<&Node>) = far.iter().partition(|one| {
+            let side = far.iter().copied().filter(|other| self.talk(one, other));
+            self.gives_way(owner, &near, one, &side.collect::<Vec<_>>())
+        });
+        // Nodes contend in the order of their numbers.
+        better.sort_by_key(|node| node.number.0);
+        others.sort_by_key(|node| node.number.0);
+        better.into_iter().chain([owner]).chain(others).collect()
+    }
+
+    /// The members that this owner would not reach.
+    pub(super) fn lost_by(&self, owner: &Node) -> Vec<&'a Node> {
+        self.members()
+            .filter(|one| !self.talk(owner, one))
+            .collect()
+    }
+
+    /// Whether this node would still reach a machine that is no node, such as a witness.
+    pub(super) fn reaches(&self, node: &Node, machine: &[IpAddr]) -> bool {
+        let is_elsewhere = |address: &IpAddr| !self.network.prefix.has(*address);
+        !self.is_hit(node) || self.has_link(node) && machine.iter().any(is_elsewhere)
+    }
+
+    /// Whether these two nodes would still hear each other.
+    pub(super) fn talk(&self, one: &Node, other: &Node) -> bool {
+        if one.name == other.name || !self.is_hit(one) && !self.is_hit(other) {
+            return true;
+        }
+        // Networks that have no name may be the same.
+        let others = self.working_networks(other);
+        let mut networks = self.working_networks(one).into_iter();
+        networks.any(|network| others.contains(&network))
+    }
+
+    fn members(&self) -> impl Iterator<Item = &'a Node> {
+        let nodes = self.database.views().nodes.values();
+        nodes.filter(|node| self.seen.is_member(&node.name))
+    }
+
+    fn gives_way(&self, owner: &Node, near: &[&Node], challenger: &Node, far: &[&Node]) -> bool {
+        if !self.has_link(challenger) {
+            return false;
+        }
+        let cluster = &self.database.views().cluster;
+        let has_marks = cluster.has_level(Level::TWO) && cluster.mode.as_deref() != Some("scsi2");
+        let is_outvoted = self.has_majority(far) && !self.has_majority(near);
+        !self.has_link(owner)
+            || has_marks && self.can_work(far) && (is_outvoted || !self.can_work(near))
+    }
+
+    fn has_majority(&self, side: &[&Node]) -> bool {
+        let nodes = self.database.views().nodes.values();
+        side.len() * 2 > nodes.filter(|node| !node.evicted).count()
+    }
+
+    fn can_work(&self, side: &[&Node]) -> bool {
+        can_work(self.database.views(), side, |group: &Group| {
+            let may_run = |node: &&Node| may_run(self.database, self.seen, group, node);
+            side.iter().any(may_run)
+        })
+    }
+
+    /// Whether the node loses one of its own addresses.
+    fn is_hit(&self, node: &Node) -> bool {
+        self.only.is_none_or(|only| only == node.name)
+            && addresses(node).any(|address| self.network.prefix.has(address))
+    }
+
+    /// Whether this network would work for the node. `None` stands for those without a name.
+    fn works(&self, node: &Node, network: Option<&Network>) -> bool {
+        network.is_none_or(|network| {
+            let seen = self.seen.nodes.get(&node.name);
+            let has_failed = seen.is_some_and(|seen| seen.faults.contains_key(&network.name));
+            let fails = network.name == self.network.name && self.is_hit(node);
+            !has_failed && !fails
+        })
+    }
+
+    /// Whether any network would lead to the node. Every node is taken to be in the networks that
+    /// are for clients only.
+    fn has_link(&self, node: &Node) -> bool {
+        let views = self.database.views();
+        let own = addresses(node).map(|address| views.network_of(address));
+        let networks = views.networks.values();
+        let for_clients = networks.filter(|network| network.purpose == Purpose::Clients);
+        let mut networks = own.chain(for_clients.map(Some));
+        networks.any(|network| self.works(node, network))
+    }
+
+    /// The networks in which the node would talk to other nodes.
+    fn working_networks(&self, node: &Node) -> Vec<Option<&'a str>> {
+        let views = self.database.views();
+        let used = addresses(node).filter(|address| views.serves_cluster(*address));
+        let networks = used.map(|address| views.network_of(address));
+        let working = networks.filter(|network| self.works(node, *network));
+        working
+            .map(|network| Some(network?.name.as_str()))
+            .collect()
+    }
+}
+
+fn addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
+    let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
+    addresses.map(|address: SocketAddr| address.ip())
+}

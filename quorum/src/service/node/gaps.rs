@@ -1,0 +1,159 @@
+//! Checks what this member would need as the owner: the quorum disks, and the other members.
+//!
+//! What it does not reach goes out with its state, so `status`, the forecasts and the choice of the
+//! next owner know it on every node.
+
+use super::Service;
+use super::disks::Finder;
+use crate::host::now;
+use quorum_core::Instant;
+use quorum_core::ids::NodeNumber;
+use quorum_core::membership::Role;
+use quorum_core::node::Interface;
+use quorum_core::placement::Gap;
+use quorum_core::views::DiskPlace;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+use std::time::Duration;
+
+const LOOK: Duration = Duration::from_millis(250);
+
+/// A shorter failure is not reported. It is longer than the owner needs to record a lost node.
+const FAILURE_MIN: Duration = Duration::from_secs(4);
+
+/// All members together probe a shared disk about this often, so a larger cluster is no larger load.
+const PROBE_PAUSE_PER_NODE: Duration = Duration::from_secs(2);
+const PROBE_PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Gaps {
+    looks_at: Instant,
+    /// Since when each of these members has not been reached.
+    unreached: BTreeMap<NodeNumber, Instant>,
+    /// By the world-wide names of the shared disks.
+    probes: BTreeMap<String, Probe>,
+    found: BTreeMap<Gap, String>,
+}
+
+impl Gaps {
+    /// The gaps, as they are reported among the node's networks.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (String, Interface)> {
+        self.found.iter().map(|(gap, why)| gap.entry(why.clone()))
+    }
+}
+
+/// Asks one shared disk for its identity, which needs no reservation and disturbs none.
+struct Probe {
+    /// When the next question is due, or when the open one was asked.
+    asks_at: Instant,
+    answer: Option<Receiver<Result<(), String>>>,
+    /// When the first of the failed questions was asked, and why it failed.
+    failure: Option<(Instant, String)>,
+}
+
+impl Probe {
+    fn advance(&mut self, finder: impl FnOnce() -> Finder, place: &DiskPlace, pause: Duration) {
+        let at = now();
+        match self.answer.as_ref().map(Receiver::try_recv) {
+            Some(Err(TryRecvError::Empty)) => {}
+            Some(answer) => {
+                let failed = answer.ok().and_then(Result::err);
+                let first = failed.map(|why| (self.asks_at, why));
+                self.failure = first.map(|first| self.failure.take().unwrap_or(first));
+                let is_well = self.failure.is_none();
+                self.asks_at = at
+                    + if is_well {
+                        pause
+                    } else {
+                        PROBE_PAUSE_AFTER_FAILURE
+                    };
+                self.answer = None;
+            }
+            None if at >= self.asks_at => {
+                let ((sender, answer), finder, place) = (channel(), finder(), place.clone());
+                let ask = move || drop(sender.send(finder.probe(&place)));
+                // Without a thread the channel closes, and the next question follows the pause.
+                drop(
+                    std::thread::Builder::new()
+                        .name("disk-probe".into())
+                        .spawn(ask),
+                );
+                (self.asks_at, self.answer) = (at, Some(answer));
+            }
+            None => {}
+        }
+    }
+
+    fn lasting_failure(&self) -> Option<String> {
+        let (since, why) = self.failure.clone()?;
+        (now() >= since + FAILURE_MIN).then_some(why)
+    }
+}
+
+impl Service {
+    /// Keeps the report of this node's gaps current. Only a member has any.
+    pub(super) fn mind_gaps(&mut self) {
+        let at = now();
+        if at < self.gaps.looks_at {
+            return;
+        }
+        self.gaps.looks_at = at + LOOK;
+        let mut found = BTreeMap::new();
+        if let Role::Member { owner } = self.node.role(at) {
+            found.extend(self.unreached_members(owner));
+            found.extend(self.unreached_hosted_disks(FAILURE_MIN));
+            found.extend(self.unreached_shared_disks());
+        } else {
+            self.gaps.unreached.clear();
+            self.gaps.probes.clear();
+        }
+        if found != self.gaps.found {
+            self.gaps.found = found;
+            self.look_at_networks();
+        }
+    }
+
+    fn unreached_members(&mut self, owner: NodeNumber) -> Vec<(Gap, String)> {
+        let (at, before) = (now(), std::mem::take(&mut self.gaps.unreached));
+        let heard = self.node.others().filter(|other| other.heard);
+        let heard: Vec<NodeNumber> = heard.map(|other| other.node).collect();
+        let nodes = self.node.views().nodes.values();
+        let members = nodes.filter(|node| node.life.is_some() && !node.evicted);
+        let mut gaps = Vec::new();
+        for node in members.filter(|node| ![self.me, owner].contains(&node.number)) {
+            let is_heard = heard.contains(&node.number);
+            if is_heard && self.node.is_connected(node.number) {
+                continue;
+            }
+            let since = before.get(&node.number).copied().unwrap_or(at);
+            self.gaps.unreached.insert(node.number, since);
+            let address = node.addresses.first().and_then(|text| text.parse().ok());
+            if let Some(address) = address.filter(|_| at >= since + FAILURE_MIN) {
+                let port = SocketAddr::port(&address).saturating_add(u16::from(is_heard));
+                let why = format!("check that UDP port {port} is open between them");
+                gaps.push((Gap::Node(node.name.clone()), why));
+            }
+        }
+        gaps
+    }
+
+    fn unreached_shared_disks(&mut self) -> Vec<(Gap, String)> {
+        let nodes = u32::try_from(self.node.views().nodes.len()).unwrap_or(u32::MAX);
+        let pause = PROBE_PAUSE_PER_NODE * nodes;
+        let mut before = std::mem::take(&mut self.gaps.probes);
+        let mut gaps = Vec::new();
+        for place in self.shared_disks() {
+            let mut probe = before.remove(&place.wwid).unwrap_or_else(|| Probe {
+                asks_at: now() + pause,
+                answer: None,
+                failure: None,
+            });
+            probe.advance(|| self.finder(), &place, pause);
+            let gap = || Gap::Disk(place.wwid.clone());
+            gaps.extend(probe.lasting_failure().map(|why| (gap(), why)));
+            self.gaps.probes.insert(place.wwid, probe);
+        }
+        gaps
+    }
+}
