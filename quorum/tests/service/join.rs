@@ -86,8 +86,10 @@ fn all_nodes_of_a_cluster_join_at_once() {
             .map(|_| came.recv_timeout(BOUND).unwrap())
             .collect();
         let last = patient();
-        let impatient = joins(Duration::from_millis(300))().unwrap_err();
-        assert!(matches!(impatient, JoinError::Crowded), "{impatient:?}");
+        // It learns that it has to wait only if its patience outlasts one handshake.
+        let mut patiences = (0..6).map(|doublings| Duration::from_millis(300 << doublings));
+        let is_crowded = |within| matches!(joins(within)().unwrap_err(), JoinError::Crowded);
+        assert!(patiences.any(is_crowded));
         for guest in waiting {
             guest.welcome(b"welcome".to_vec());
         }

@@ -236,10 +236,20 @@ async fn reach(
             SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
         };
         let endpoint = quinn::Endpoint::client(any).map_err(host)?;
-        let Ok(call) = endpoint.connect_with(caller.clone(), *address, SERVER_NAME) else {
+        let call = || endpoint.connect_with(caller.clone(), *address, SERVER_NAME);
+        let Ok(first) = call() else {
             continue;
         };
-        match tokio::time::timeout(each, call).await {
+        // A busy member may drop a handshake without a word, and time is left for another one.
+        let calls = async {
+            let mut called = first.await;
+            while matches!(called, Err(quinn::ConnectionError::TimedOut)) {
+                let Ok(next) = call() else { break };
+                called = next.await;
+            }
+            called
+        };
+        match tokio::time::timeout(each, calls).await {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(quinn::ConnectionError::TransportError(why)))
                 if host::is_refusal(&quinn::ConnectionError::TransportError(why.clone())) =>
