@@ -185,15 +185,18 @@ fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDoc
     let avoided = placement::avoided(node.copy().database(), seen, now.clock);
     let groups = node.views().groups.values();
     let counts_room = super::guests::counts_room(node);
+    let lagging: Vec<_> = node.lagging(now.at).collect();
     let mut nodes: Vec<NodeDocument> = Vec::new();
     for one in node.views().nodes.values().filter(|one| !one.evicted) {
         let there = groups
             .clone()
             .filter(|group| group.node() == Some(&one.name));
         let how = seen.nodes.get(&one.name);
-        let state = match how {
-            Some(how) if how.member && one.paused => "paused",
-            Some(how) if how.member => "online",
+        // A node whose lease ended for lack of changes needs an open port, not a start.
+        let is_up = how.is_some_and(|how| how.member) || lagging.contains(&one.number);
+        let state = match (is_up, one.paused) {
+            (true, true) => "paused",
+            (true, false) => "online",
             _ if node.hears_nobody_by_itself() => "unknown",
             _ => "offline",
         };
