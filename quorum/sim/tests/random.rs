@@ -66,6 +66,10 @@ const MENDED: &[(u64, &str)] = &[
         10_013_885_384_804,
         "the checker took an old key, which a late REGISTER had left on one path, for the holder's",
     ),
+    (
+        72_091_802_655_864,
+        "the checker expected a node to notice a reset before its barrier, whose attention was eaten",
+    ),
 ];
 
 #[test]

@@ -112,7 +112,8 @@ pub struct Node {
     pub(crate) path_came_at: Instant,
     /// It was told to give the disk back, in the world's time.
     pub(crate) release_asked_at: Option<Instant>,
-    /// SCSI-2: when its last CLEAR TASK SET took effect, and whether others have eaten an attention of its since.
+    /// SCSI-2: when its last CLEAR TASK SET took effect, and whether others have eaten the attention of a reset that left the
+    /// disk open after it.
     pub(crate) cleared_at: Option<Instant>,
     pub(crate) blind: bool,
     /// SCSI-2: when the last RESERVE of it took effect.

@@ -212,7 +212,9 @@ impl World {
         if effect.verb == Verb::ClearTaskSet {
             // What was accepted while it could see no reset is nobody's doing: there is no barrier behind it.
             self.nodes[index].cleared_at = Some(self.now);
-            self.nodes[index].blind = false;
+            // A reset just before the barrier has left the disk open, and its attention is gone.
+            let is_unnoticed = self.disk.is_open() && !self.disk.has_attentions(effect.nexus);
+            self.nodes[index].blind &= is_unnoticed;
         }
         if effect.verb == Verb::Spc2Reserve && matches!(exchange.answer, Answer::Done(_)) {
             self.note_reserve(&effect, index);
