@@ -128,7 +128,7 @@ impl Define {
         super::guest::check(&stored.resource, Some(&stored.parameters), &all)?;
         let old = Definition::of(&stored.parameters).ok();
         let reverted = old.as_ref().and_then(|old| vm::reverted(old, &new));
-        if let Some((base, overlay)) = reverted.filter(|_| stored.group.state == "online") {
+        if let Some((base, overlay)) = reverted.filter(|_| stored.group.node.is_some()) {
             let name = &self.group;
             return Err(Failure::new(
                 Exit::Unsafe,

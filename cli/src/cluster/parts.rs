@@ -159,6 +159,14 @@ impl Parts {
     }
 
     fn give_mirrors_to_guest(&mut self) -> Result<(), Failure> {
+        let running = self.guest.as_ref().filter(|guest| guest.runs());
+        let mirrors = self.volumes.iter();
+        let mut new = mirrors.filter(|one| one.is_mounted() && !one.disk.starts_with("drbd:"));
+        if let Some(volume) = running.and_then(|one| new.find(|it| one.definition.uses(&it.at))) {
+            let at = volume.at.display();
+            let message = format!("the guest is writing below {at}, which the mirror would hide");
+            return Err(Failure::usage(message, "shut it down first"));
+        }
         let volumes = self.volumes.iter().zip(&self.mirrors);
         for (volume, mirror) in volumes.filter(|(volume, _)| !volume.is_mounted()) {
             let (name, device) = (&volume.disk, format!("/dev/drbd{}", mirror.minor));

@@ -63,10 +63,10 @@ impl Judge<'_> {
 fn renamed(field: &str, value: &Value, old: &str, new: &str) -> Option<Value> {
     let name = |name: &String| if name == old { new } else { name }.to_owned();
     let renamed = match (field, value) {
-        ("prefer" | "only" | "away_from" | "current", Value::List(nodes)) => {
+        ("prefer" | "only" | "away_from" | "current" | "async", Value::List(nodes)) => {
             Value::List(nodes.iter().map(name).collect())
         }
-        ("failures" | "stayed" | "stale", Value::List(failures)) => {
+        ("failures" | "stayed" | "stale" | "refills", Value::List(failures)) => {
             let failures = failures.iter().map(|text| match text.parse::<Failure>() {
                 Ok(failure) if failure.node == old => {
                     let node = new.to_owned();
@@ -76,7 +76,9 @@ fn renamed(field: &str, value: &Value, old: &str, new: &str) -> Option<Value> {
             });
             Value::List(failures.collect())
         }
-        (field, Value::Text(node)) if field == "disk_to" || OF_GROUP.contains(&field) => {
+        (field, Value::Text(node))
+            if matches!(field, "disk_to" | "quorum_primary") || OF_GROUP.contains(&field) =>
+        {
             Value::Text(name(node))
         }
         _ => return None,

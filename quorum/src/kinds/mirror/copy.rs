@@ -331,6 +331,10 @@ impl Standby for MirrorCopy {
             self.up(site)?;
         }
         files::forget(&self.seed)?;
+        // `from` names the source only until that node is renamed.
+        if self.device.settings.from.is_some() {
+            files::keep(&self.filled, "")?;
+        }
         self.device.lead()?;
         self.device.set_alone(promotion.awaited.is_empty())
     }

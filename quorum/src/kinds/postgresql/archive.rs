@@ -11,7 +11,7 @@ use crate::kinds::standby::{Sight, Site, Stand, files};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The durable note, and the fact, with the files that this node has not archived.
 const UNARCHIVED: &str = "unarchived";
@@ -82,16 +82,12 @@ impl DatabaseCopy {
             let is_needed = sizes
                 .segment_named(name)
                 .is_none_or(|(_, first)| first + sizes.segment > redo);
-            let _on_another_disk = match is_needed {
-                true => self
-                    .server
-                    .as_user(|| fs::File::open(&file))
-                    .and_then(|mut from| {
-                        let mut to = fs::File::create_new(folder.join(name))?;
-                        std::io::copy(&mut from, &mut to).and_then(|_| to.sync_all())
-                    }),
-                false => fs::rename(&file, folder.join(name)),
-            };
+            let kept = folder.join(name);
+            // A rename fails if the data directory is a mount point.
+            if kept.exists() || !file.exists() || !is_needed && fs::rename(&file, &kept).is_ok() {
+                continue;
+            }
+            self.copy_log(&file, &kept).map_err(files::at(&kept))?;
         }
         self.list(UNARCHIVED, &(&self.listed(UNARCHIVED) | &waiting))?;
         for name in &waiting {
@@ -103,6 +99,17 @@ impl DatabaseCopy {
             renamed.map_err(files::at(&ready))?;
         }
         Ok(())
+    }
+
+    /// Copies a file of the log. The copy is whole or absent.
+    fn copy_log(&self, file: &Path, kept: &Path) -> std::io::Result<()> {
+        let part = kept.with_added_extension("part");
+        drop(fs::remove_file(&part));
+        let mut from = self.server.as_user(|| fs::File::open(file))?;
+        let mut to = fs::File::create_new(&part)?;
+        let copied = std::io::copy(&mut from, &mut to).and_then(|_| to.sync_all());
+        let renamed = copied.and_then(|()| fs::rename(&part, kept));
+        renamed.inspect_err(|_| drop(fs::remove_file(&part)))
     }
 
     /// The primary queues what other nodes have listed, and they forget what it has queued.

@@ -20,7 +20,9 @@ const ALTERED_MAX: usize = 16 << 10;
 const REJECTED: &str = "WITH lines AS (SELECT * FROM pg_file_settings) \
     SELECT sourceline, sourcefile FROM lines \
     WHERE error IS NOT NULL AND NOT EXISTS (SELECT FROM lines WHERE applied) LIMIT 20;";
-const WRONG_RULES: &str = "SELECT error FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1;";
+/// A `hostssl` line without SSL is listed as an error too, although the server accepts the file.
+const WRONG_RULES: &str = "SELECT error FROM pg_hba_file_rules \
+    WHERE error NOT LIKE '%record cannot match because%' LIMIT 1;";
 const PENDING: &str = "SELECT name FROM pg_settings WHERE pending_restart \
     AND name NOT LIKE 'recovery_target%' ORDER BY 1;";
 const UNSAFE_ROLES: &str = "SELECT DISTINCT setting \
@@ -210,10 +212,16 @@ impl DatabaseCopy {
             Some(place) => audit.faults.push(format!(
                 "{place} has an error, so PostgreSQL could not start there"
             )),
-            None if theirs.is_sound => self
-                .setup(site)
-                .set("good.conf", Some(&theirs.text()))
-                .map(drop)?,
+            None if theirs.is_sound => {
+                let text = theirs.text();
+                if files::read(&self.server.folder.join("good.conf")).as_ref() != Some(&text) {
+                    // A reload skips a wrong value, but a start does not.
+                    match self.server.check_config() {
+                        Ok(()) => self.setup(site).set("good.conf", Some(&text)).map(drop)?,
+                        Err(Trouble(why)) => audit.faults.push(why),
+                    }
+                }
+            }
             None => {}
         }
         Ok(false)

@@ -314,7 +314,10 @@ impl DatabaseCopy {
             false => None,
         };
         let is_other = |own: &Lineage| Some(own.identity.to_string().as_str()) != identity;
-        if is_whole && own.as_ref().is_some_and(is_other) {
+        // Somebody may have put another database in the place of an unfinished copy.
+        let is_foreign = |one: Control| Some(one.identity.to_string().as_str()) != identity;
+        let is_replaced = || !source.is_void && Control::read(&self.server).is_ok_and(is_foreign);
+        if is_whole && own.as_ref().is_some_and(is_other) || !is_whole && is_replaced() {
             return Err(Trouble(format!(
                 "{} holds another database than the primary on {}, and is left as it is. Empty it \
                  only if you are sure that the primary has the right one",

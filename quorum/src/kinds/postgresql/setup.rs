@@ -201,7 +201,10 @@ primary_slot_name = ''
     pub(super) fn their_rules(&self, config: &Config) -> Result<String, Trouble> {
         let file = self.hba(config);
         let missing = || Trouble(format!("{} cannot be read", file.display()));
-        let rules = self.server.read(&file).ok_or_else(missing)?;
+        // Version 0.1.2 read the file as root, so its groups may have one that only root can read.
+        let as_root = || files::read(&file).filter(|_| self.site.keeps_earlier_defaults);
+        let rules = self.server.read(&file).or_else(as_root);
+        let rules = rules.ok_or_else(missing)?;
         Ok(anchored(&rules, file.parent().unwrap_or(&file)))
     }
 

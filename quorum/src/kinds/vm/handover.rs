@@ -64,6 +64,18 @@ impl HandOver {
             definition = state
                 .follow(&definition, "", &live, &mut |_| Ok(()))?
                 .definition;
+            let present = Definition::from_domain(live).into_iter();
+            let mut present = present.flat_map(|one| one.storage);
+            let is_direct = |name: &str| {
+                let mut stored = definition.storage.iter();
+                stored.any(|one| one.name == name && !one.is_cached)
+            };
+            if let Some(disk) = present.find(|one| one.is_cached && is_direct(&one.name)) {
+                let disk = disk.name;
+                return refuse(format!(
+                    "still uses the host's cache for {disk}, unlike its definition: shut it down first"
+                ));
+            }
             let Some(pid) = Qemu::new(name, String::new()).pid() else {
                 return refuse("runs, and only root can hand it over".into());
             };

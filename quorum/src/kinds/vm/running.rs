@@ -12,6 +12,7 @@
 //! the log.
 
 use super::definition::{Definition, MARK};
+use super::rules::cookie;
 use super::storage::{self, Medium};
 use super::xml::Element;
 use crate::kinds::Outcome;
@@ -266,6 +267,12 @@ impl Running {
             match find(devices, target).map(|index| &mut devices[index]) {
                 Some(stored) if Chain::of(stored).matches(chain) => {}
                 Some(stored) if storage::source_of(disk).is_none() && was_left_out(stored) => {
+                    continue;
+                }
+                Some(stored) if cookie(disk).is_some() && cookie(stored).is_none() => {
+                    refusals.push(format!(
+                        "the new source of {target} has a <cookie>, which is a secret, and is not recorded"
+                    ));
                     continue;
                 }
                 Some(stored) => {
