@@ -70,6 +70,10 @@ const MENDED: &[(u64, &str)] = &[
         72_091_802_655_864,
         "the checker expected a node to notice a reset before its barrier, whose attention was eaten",
     ),
+    (
+        117_641_908_429_977,
+        "the checker forgot that the sender of a late RESERVE had stood still, once it contended again",
+    ),
 ];
 
 #[test]

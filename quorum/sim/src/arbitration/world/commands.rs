@@ -108,6 +108,7 @@ impl World {
                 sent_at,
                 reply_at: in_time.map(|reply| self.now + reply),
                 late: stalled + after > bound,
+                stood: self.nodes[index].stood,
             };
             self.schedule(after, Step::Effect(effect));
         }
@@ -283,7 +284,7 @@ impl World {
             self.counts.revived += 1;
         }
         let node = &self.nodes[index];
-        let stopped = node.belief == Belief::Nothing && node.stood;
+        let stopped = node.belief == Belief::Nothing && (node.stood || effect.stood);
         if stopped && effect.late && self.opened_by_operator {
             self.reserved_late(effect.nexus);
         }

@@ -184,6 +184,8 @@ struct Effect {
     sent_at: Instant,
     reply_at: Option<Instant>,
     late: bool,
+    /// Its sender's clock had stood still in the term in which it was sent.
+    stood: bool,
 }
 
 impl Suffering for World {
