@@ -196,26 +196,34 @@ pub fn join(
         .map_err(host)?;
     runtime.block_on(async {
         let until = tokio::time::Instant::now() + within;
+        // Each attempt also says whether the member was too busy for it.
         let attempt = async || {
             let left = until.saturating_duration_since(tokio::time::Instant::now());
-            let connection = reach(token, caller.clone(), left).await?;
+            let connection = match reach(token, caller.clone(), left).await {
+                Ok(connection) => connection,
+                Err(why) => return (matches!(why, JoinError::Crowded), Err(why)),
+            };
             let asked = tokio::time::timeout_at(until, ask(&connection, token.secret, request));
-            let asked = asked.await;
+            let over = |_elapsed| Err(JoinError::Unknown("time is over".to_owned()));
+            let answer = asked.await.unwrap_or_else(over);
+            // A member may drop a handshake that this side has finished already.
+            let was_dropped = connection.close_reason() == Some(quinn::ConnectionError::TimedOut);
             connection.close(Ending::Gone.code(), b"thanks");
-            asked.unwrap_or_else(|_elapsed| Err(JoinError::Unknown("time is over".to_owned())))
+            let is_busy = matches!(answer, Err(JoinError::Crowded));
+            (is_busy || was_dropped && answer.is_err(), answer)
         };
-        let mut answer = attempt().await;
-        while matches!(answer, Err(JoinError::Crowded)) {
+        let (mut is_busy, mut answer) = attempt().await;
+        while is_busy {
             let again = tokio::time::Instant::now() + AGAIN;
             if again >= until {
                 break;
             }
             tokio::time::sleep_until(again).await;
-            answer = match attempt().await {
+            match attempt().await {
                 // It was there a moment ago.
-                Err(JoinError::Silence(_)) => Err(JoinError::Crowded),
-                other => other,
-            };
+                (_, Err(JoinError::Silence(_))) => {}
+                other => (is_busy, answer) = other,
+            }
         }
         answer
     })
