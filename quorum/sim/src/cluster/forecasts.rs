@@ -146,12 +146,21 @@ fn fail_lan(world: &mut World, in_heart: &BTreeSet<u8>, only: Option<u8>) {
     world.relink_all_soon();
 }
 
-/// The groups that run, and the nodes that run them. When several nodes are lost at once, the order
-/// in which their leases end decides which of their groups goes to which of these nodes.
-fn spread(places: &Places) -> (Vec<&String>, Vec<&String>) {
-    let mut nodes: Vec<&String> = places.values().collect();
-    nodes.sort();
-    (places.keys().collect(), nodes)
+/// Compares a forecast with what happened. If groups leave several nodes at once, the order in which
+/// their leases end decides which survivor gets which of them, and that is not compared.
+fn assert_came_true(before: &Places, expected: &Places, found: &Places, case: &str) {
+    let leaving = before
+        .iter()
+        .filter(|(group, node)| expected.get(*group) != Some(node));
+    let sources: BTreeSet<&String> = leaving.map(|(_, node)| node).collect();
+    assert!(found.keys().eq(expected.keys()), "{case}: {found:?}");
+    for (group, node) in found {
+        if sources.len() > 1 && sources.contains(&before[group]) {
+            assert!(!sources.contains(node), "{case}: {found:?}");
+        } else {
+            assert_eq!(*node, expected[group], "{case}: {found:?}");
+        }
+    }
 }
 
 /// Pauses a node, and compares that with its forecast.
@@ -211,11 +220,7 @@ fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
         world.run(SETTLE);
         let case = format!("seed {seed}: owner {owner}, heart {in_heart:?}, {what:?}");
         assert!(!world.is_broken(), "{case}");
-        assert_eq!(spread(&places(&world)), spread(&expected), "{case}");
-        let stays = |(group, node): &(&String, &String)| expected.get(*group) == Some(node);
-        for (group, node) in before.iter().filter(stays) {
-            assert_eq!(places(&world)[group], *node, "{case}");
-        }
+        assert_came_true(&before, &expected, &places(&world), &case);
         let has_changed = world.owner().is_some_and(|now| now != owner);
         outvoted += usize::from(has_changed && in_heart.contains(&owner));
         lost_quorums += usize::from(expected.is_empty());
