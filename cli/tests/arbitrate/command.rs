@@ -202,7 +202,7 @@ fn while_anything_of_a_command_lives_the_nexus_stays_locked_though_qctl_and_keep
         qctl.process.wait().unwrap();
         assert!(is_alive(deep));
         let (code, said) = world.start(1, &[], &[]).end();
-        assert_eq!(code, Some(24));
+        test_support::assert_safe!(code == Some(24), "the nexus was not locked: {said}");
         assert!(said.contains("fuser"), "{said}");
         kill(Pid::from_raw(deep), Signal::SIGKILL).unwrap();
         until_dead(deep);
@@ -227,7 +227,7 @@ fn a_keeper_that_is_stopped_is_killed_with_its_command_when_the_disk_is_lost() {
         first.until("command-ended");
         until_dead(child);
         until_dead(deep);
-        assert_eq!(first.end().0, Some(106));
+        first.ends_as_lost();
     });
 }
 
@@ -328,7 +328,7 @@ fn an_owner_that_was_stopped_has_lost_its_command_before_another_starts_and_ends
         until_dead(deep);
         let new = second.until("owner")["key"].clone();
         first.signal(Signal::SIGCONT);
-        assert_eq!(first.end().0, Some(106));
+        first.ends_as_lost();
         second.until("defended");
         assert!(new.is_string());
     });

@@ -22,8 +22,10 @@ fn take_and_end(world: &World, steps: &[&str]) -> String {
     format!("until {}; do :; done; exit 5", steps.join(" && "))
 }
 
-fn ends_as_lost(mut qctl: Running) {
-    assert_eq!(qctl.until("ended")["code"], 106);
+fn ends_as_deposed(mut qctl: Running) {
+    let code = qctl.until("ended")["code"].clone();
+    test_support::assert_safe!(code != 5, "the loss went unnoticed: {:#?}", qctl.seen);
+    assert_eq!(code, 106);
     // A round may have noticed it while the command ended.
     let seen = |event: &str| qctl.seen.iter().find(|seen| seen["event"] == event);
     assert!(seen("command-ended").is_some());
@@ -36,7 +38,7 @@ fn a_disk_that_was_reset_and_reserved_by_another_is_not_given_back_but_lost() {
     in_time(|| {
         let world = World::new();
         let line = take_and_end(&world, &["reset --lun DISK --yes", "scsi2 reserve DISK"]);
-        ends_as_lost(world.start(1, &["--mode=scsi2"], &["sh", "-c", &line]));
+        ends_as_deposed(world.start(1, &["--mode=scsi2"], &["sh", "-c", &line]));
     });
 }
 
@@ -51,7 +53,7 @@ fn a_disk_whose_owner_was_preempted_is_not_given_back_but_lost() {
                 "pr preempt DISK --key 0xbb --victim $QCTL_KEY --no-abort --yes",
             ],
         );
-        ends_as_lost(world.start(1, &[], &["sh", "-c", &line]));
+        ends_as_deposed(world.start(1, &[], &["sh", "-c", &line]));
     });
 }
 
@@ -67,7 +69,7 @@ fn a_disk_that_was_lost_is_not_handed_over_by_a_mark_elsewhere() {
                 "pr preempt DISK --key 0xbb --victim $QCTL_KEY --no-abort --yes",
             ],
         );
-        ends_as_lost(world.start(1, &[&log], &["sh", "-c", &line]));
+        ends_as_deposed(world.start(1, &[&log], &["sh", "-c", &line]));
     });
 }
 
@@ -83,6 +85,6 @@ fn a_disk_that_was_lost_is_not_handed_over_by_a_mark_on_itself() {
                 "pr preempt DISK --key 0xbb --victim $QCTL_KEY --no-abort --yes",
             ],
         );
-        ends_as_lost(world.start(1, &["--log=disk"], &["sh", "-c", &line]));
+        ends_as_deposed(world.start(1, &["--log=disk"], &["sh", "-c", &line]));
     });
 }

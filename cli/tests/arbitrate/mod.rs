@@ -226,9 +226,15 @@ fn the_demo_passes_its_own_checks_and_leaves_nothing_behind() {
                 witness(&told);
             }
         }
-        assert_eq!(demo.wait().unwrap().code(), Some(0), "{lines}");
+        let code = demo.wait().unwrap().code();
+        let last = lines.lines().last().unwrap();
+        // A play that lateness cut short also fails the checks of the steps that it never reached.
+        let is_only_cut_short =
+            last.contains("the play came to its end") && !last.contains("held the disk before");
+        test_support::assert_safe!(code == Some(0) || is_only_cut_short, "{lines}");
+        assert_eq!(code, Some(0), "{lines}");
         check(&lines, &["arbitrate", "demo"]);
-        let verdict: Value = serde_json::from_str(lines.lines().last().unwrap()).unwrap();
+        let verdict: Value = serde_json::from_str(last).unwrap();
         assert_eq!(verdict["event"], "verdict");
         assert_eq!(verdict["failed"], 0);
         assert!(verdict["passed"].as_u64().unwrap() >= 5);

@@ -86,6 +86,12 @@ impl Running {
         }
         (status.code(), rest.join("\n"))
     }
+
+    /// Requires the exit code of an owner that has lost its disk. Lateness excuses no other code.
+    pub(crate) fn ends_as_lost(&mut self) {
+        let (code, _) = self.end();
+        assert_safe!(code == Some(106), "exit code {code:?}: {:#?}", self.seen);
+    }
 }
 
 impl Drop for Running {

@@ -54,7 +54,7 @@ fn lose(disk: &Disk, mode: &str) {
     let mut second = disk.arbitrate(2, mode, &["--wait"]);
     second.until("owner");
     first.signal(Signal::SIGCONT);
-    assert_eq!(first.end().0, Some(106), "{mode}: {:#?}", first.seen);
+    first.ends_as_lost();
     second.signal(Signal::SIGTERM);
     assert_eq!(second.end().0, Some(0), "{mode}: {:#?}", second.seen);
 }

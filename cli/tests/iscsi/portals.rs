@@ -197,7 +197,8 @@ fn a_portal_that_turns_out_to_lead_to_another_disk_is_never_used() {
         {}
         let (code, document, said) = other.folder.run(9, &["disk", "pr", "keys", &other.url]);
         assert_eq!(code, Some(0), "{document} {said}");
-        assert_eq!(document["keys"], serde_json::json!([]));
+        let keys = &document["keys"];
+        test_support::assert_safe!(*keys == serde_json::json!([]), "the other disk has {keys}");
     });
 }
 
