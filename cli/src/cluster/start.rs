@@ -54,7 +54,8 @@ impl Serve {
         if self.host.host_files.is_none()
             && let Err(why) = units::bring()
         {
-            let text = format!("a shutdown of this machine ends its groups without notice: {why}");
+            let text =
+                format!("a shutdown of this machine may end its groups without notice: {why}");
             context.output.message(&text);
         }
         let service = Service::open(&places, PathBuf::from("/proc/self/exe"));

@@ -6,6 +6,8 @@ use quorum::monitor::has_home;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::mpsc::channel;
+use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 const GROUPS: &str = "qctl-groups.service";
@@ -32,6 +34,9 @@ const PROGRAM: &str = "/usr/bin/qctl";
 /// The service waits no longer for systemd in all: what its machine runs has to hear of its lease.
 const ANSWERS_MAX: Duration = Duration::from_secs(1);
 
+/// A busy systemd has this long in the background.
+const START_MAX: Duration = Duration::from_mins(2);
+
 /// Brings them if this process is `qctl.service`, before it starts a monitor.
 ///
 /// # Errors
@@ -42,7 +47,6 @@ pub(super) fn bring() -> io::Result<()> {
     if !is_unit || has_home() {
         return Ok(());
     }
-    let until = Instant::now() + ANSWERS_MAX;
     let is_missing = |unit: &str| {
         !FOLDERS
             .iter()
@@ -55,7 +59,20 @@ pub(super) fn bring() -> io::Result<()> {
         std::fs::write(Path::new(RUNTIME).join(unit), text)?;
         has_written = true;
     }
-    if has_written {
+    let (done, outcome) = channel();
+    Builder::new()
+        .name("units".into())
+        .spawn(move || done.send(start(has_written)))?;
+    outcome.recv_timeout(ANSWERS_MAX).unwrap_or_else(|_| {
+        Err(io::Error::other(format!(
+            "systemd has not answered within {ANSWERS_MAX:?}, and the units start when it does"
+        )))
+    })
+}
+
+fn start(reloads: bool) -> io::Result<()> {
+    let until = Instant::now() + START_MAX;
+    if reloads {
         systemctl(until, &["daemon-reload"])?;
     }
     systemctl(until, &["start", GROUPS])?;
@@ -75,7 +92,7 @@ fn systemctl(until: Instant, arguments: &[&str]) -> io::Result<()> {
             None if Instant::now() >= until => {
                 asked.kill()?;
                 asked.wait()?;
-                break format!("no answer within {ANSWERS_MAX:?}");
+                break format!("no answer within {START_MAX:?}");
             }
             None => std::thread::sleep(Duration::from_millis(5)),
         }
