@@ -127,19 +127,6 @@ impl Define {
         all.retain(|_, value| !value.is_empty());
         super::guest::check(&stored.resource, Some(&stored.parameters), &all)?;
         let old = Definition::of(&stored.parameters).ok();
-        let reverted = old.as_ref().and_then(|old| vm::reverted(old, &new));
-        if let Some((base, overlay)) = reverted.filter(|_| stored.group.node.is_some()) {
-            let name = &self.group;
-            return Err(Failure::new(
-                Exit::Unsafe,
-                format!(
-                    "{name} writes to {overlay} now, and this definition would take it back to {base}"
-                ),
-                format!(
-                    "edit the output of: qctl group definition {name}. To discard the overlay, stop the group first"
-                ),
-            ));
-        }
         let only_labels = old.as_ref().is_some_and(|old| old.is_same_machine(&new));
         let (group, resource) = (self.group.clone(), stored.resource.clone());
         let difference = Difference(

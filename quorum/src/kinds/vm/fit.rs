@@ -5,6 +5,7 @@
 use super::Machine;
 use super::census;
 use super::definition::{bytes, plain_uuid};
+use super::remote::SOCKETS;
 use super::rules;
 use super::storage::{Access, Medium, Storage};
 use super::virsh::{ANSWER_MAX, HERE};
@@ -16,7 +17,6 @@ use std::fs::{metadata, read_to_string};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-const SOCKETS: [&str; 2] = ["/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock"];
 /// NFS, GFS2, OCFS2, CephFS, CIFS, SMB2, GPFS and Lustre.
 const SHARED: [u32; 8] = [
     0x6969,

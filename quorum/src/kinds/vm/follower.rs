@@ -117,8 +117,11 @@ impl Follower {
         let Some(live) = self.live.clone() else {
             return self.note(machine, stored);
         };
-        let marked = Running::in_mark(&live);
+        let mut marked = Running::in_mark(&live);
         let logged = task.running.as_deref().and_then(Running::parse);
+        if let Some((marked, logged)) = marked.as_mut().zip(logged.as_ref()) {
+            marked.exchanged.clone_from(&logged.exchanged);
+        }
         let first = marked.clone().unwrap_or_else(|| {
             let assume =
                 || Running::of(stored, owner, String::new(), boot_digest(&place.parameters));

@@ -7,6 +7,7 @@ use super::fence::COMMAND_MAX;
 use super::images;
 use super::notes::Holder;
 use super::qemu::{Status, wait};
+use super::remote::Connection;
 use super::running::Running;
 use super::settings::Settings;
 use super::virsh::{HERE, INPUT, Virsh};
@@ -18,6 +19,7 @@ use crate::kinds::{Kind, Outcome, Ring, Trouble};
 use quorum_core::Instant;
 use quorum_core::guest::boot_digest;
 use quorum_core::migration::{CONTINUES, Verdict};
+use std::path::Path;
 use std::thread::{Builder, sleep};
 use std::time::{Duration, SystemTime};
 
@@ -71,6 +73,25 @@ impl Machine {
         };
         let resume = || self.virsh.on_guest("resume", &[]).map(drop);
         resume().or_else(|_| if runs() { Ok(()) } else { resume() })
+    }
+
+    /// Says what to do if an image is not on the group's own file system yet, as on a new mirror. A
+    /// failed start would unmount that file system.
+    fn absent_image(&self) -> Option<String> {
+        let Self {
+            place, settings, ..
+        } = self;
+        let mut images = settings
+            .definition
+            .devices("disk")
+            .filter_map(images::image_of);
+        let image = images.find(|one| {
+            settings.is_brought(one) && matches!(Path::new(one).try_exists(), Ok(false))
+        })?;
+        let resource = format!("{}.{}", place.group, place.resource);
+        (settings.is_strict && settings.boot_from.is_empty()).then(|| {
+            format!("{image} did not exist: qctl resource stop {resource}, copy it there, then qctl resource start {resource}")
+        })
     }
 
     /// Whether libvirt answers, and has no job on the guest that a request would wait for.
@@ -181,11 +202,18 @@ impl Guest {
     fn continue_copy(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         let machine = &self.machine;
         let arrived_at = machine.qemu.changed_at();
+        let connection = Builder::new()
+            .name("libvirt".into())
+            .spawn(Connection::open);
         // If this fails the copy is still its side's, and the next start tries again.
         self.take_disks(say)?;
         machine.notes.hold(&self.holder)?;
         machine.qemu.thaw()?;
-        machine.resume()?;
+        let connection = connection.ok().and_then(|thread| thread.join().ok()?.ok());
+        let name = machine.settings.definition.name();
+        if connection.is_none_or(|libvirt| libvirt.resume(name, &machine.uuid).is_err()) {
+            machine.resume()?;
+        }
         let resumed_at = machine.qemu.changed_at().unwrap_or_else(SystemTime::now);
         let waited = arrived_at.and_then(|at| resumed_at.duration_since(at).ok());
         let stats = machine.virsh.on_guest(
@@ -209,7 +237,13 @@ impl Guest {
     /// Boots as soon as no other process has the guest or its images. Waiting is no failure.
     fn boot(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         let began = now();
-        while let Some((obstacle, pause)) = self.try_boot(say)? {
+        self.refresh()?;
+        // An image that appears may be half copied, so only the next start ends this wait.
+        let absent = self.machine.absent_image();
+        while let Some((obstacle, pause)) = match &absent {
+            Some(advice) => Some((advice.clone(), BOOT_AGAIN)),
+            None => self.try_boot(say)?,
+        } {
             let seconds = now().saturating_since(began).as_secs();
             say(&format!("waiting for {seconds} s: {obstacle}"));
             if wait(pause, is_asked_to_stop) {

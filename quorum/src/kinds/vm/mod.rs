@@ -9,15 +9,15 @@
 //! | file | what it does |
 //! |---|---|
 //! | `definition`, `xml`, `storage`, `settings` | the parameters |
-//! | `rules` | the risks for which a change is refused |
+//! | `rules`, `conflicts` | the risks for which a change is refused |
 //! | `fit` | what a node needs to run the guest |
 //! | `fence` | which disks are reserved |
 //! | `images` | whether an image has a newer overlay, or is locked |
 //! | `census` | the guests of this host that the cluster has not started |
 //! | `running`, `follower`, `hotplug` | keeps the stored definition and the running guest alike |
 //! | `handover` | takes a guest from libvirt, and gives it back |
-//! | `virsh` | what libvirt is asked to do |
-//! | `qemu` | the guest's process, found and frozen without libvirt's help |
+//! | `virsh`, `remote` | what libvirt is asked to do |
+//! | `qemu`, `records` | the guest's process, found and frozen without libvirt's help |
 //! | `notes` | what the workers of one guest share on this host |
 //! | `guest` | the resource |
 //! | `steps`, `send` | the steps of a live migration |
@@ -28,6 +28,7 @@
 //! * only a guest with the group's mark is frozen or killed.
 
 mod census;
+mod conflicts;
 mod definition;
 mod fence;
 mod fit;
@@ -38,6 +39,8 @@ mod hotplug;
 mod images;
 mod notes;
 mod qemu;
+mod records;
+mod remote;
 mod rules;
 mod running;
 mod send;
@@ -48,13 +51,14 @@ mod virsh;
 mod xml;
 
 pub(crate) use census::Census;
+pub(crate) use conflicts::{check_images_are_free, check_not_outdated};
 pub use definition::Definition;
 pub(crate) use fence::Claimed;
 pub(crate) use follower::{Findings, Follower, Record, Task};
 pub use guest::MOVED_LIVE;
 pub use handover::HandOver;
 pub(crate) use handover::give_back;
-pub(crate) use qemu::RUNNING;
+pub(crate) use records::Records;
 
 use super::{Kind, Outcome, Place, Trouble};
 use fence::Cover;
@@ -213,17 +217,6 @@ pub fn pending(
 ) -> Option<Vec<String>> {
     let running = Running::parse(running).filter(|one| one.tried == definition.checksum())?;
     Some(running.pending(definition, &owner(cluster, group)))
-}
-
-/// The first disk that `after` takes back to a backing file of its present image, and that image.
-#[must_use]
-pub fn reverted(before: &Definition, after: &Definition) -> Option<(String, String)> {
-    before.devices("disk").find_map(|disk| {
-        let mut below = storage::backing_of(disk).filter_map(storage::source_of);
-        let written = after.storage.iter().filter(|one| one.is_written());
-        let (_, old) = below.find(|(_, name)| written.clone().any(|one| one.name == *name))?;
-        Some((old, storage::source_of(disk)?.1))
-    })
 }
 
 /// The definition of a guest that libvirt has on this host, and that does not run.

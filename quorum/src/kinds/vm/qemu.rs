@@ -13,7 +13,7 @@ use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 /// libvirt's records of running guests.
-pub(crate) const RUNNING: &str = "/run/libvirt/qemu";
+pub(super) const RUNNING: &str = "/run/libvirt/qemu";
 const LOGS: &str = "/var/log/libvirt/qemu";
 /// A monitor gives up on a freeze after a second.
 const FREEZE_MAX: Duration = Duration::from_millis(700);
@@ -38,8 +38,36 @@ pub(super) struct Status {
     pub(super) reason: String,
     /// libvirt has not ended a migration of it.
     pub(super) is_migrating: bool,
+    /// The target has confirmed its copy. libvirt never resumes this process, even after a restart.
+    pub(super) has_left: bool,
+    /// A job that keeps libvirt from migrating it, such as `backup` or `block`.
+    pub(super) job: Option<String>,
     /// It has the mark of this group.
     pub(super) is_ours: bool,
+}
+
+impl Status {
+    fn parse(record: &str, owner: &str) -> Option<Self> {
+        // The <domain> can contain any text of an administrator.
+        let (head, domain) = record.split_once("<domain ")?;
+        let value = |element: &str, name: &str| {
+            let (tag, _) = head.split_once(element)?.1.split_once('>')?;
+            let (_, rest) = tag.split_once(&format!(" {name}='"))?;
+            Some(rest.split_once('\'')?.0)
+        };
+        let job = value("<job", "async").filter(|job| *job != "none");
+        let has_block_job = value("<blockjobs", "active") == Some("yes");
+        Some(Self {
+            state: value("<domstatus", "state")?.to_owned(),
+            reason: value("<domstatus", "reason").unwrap_or_default().to_owned(),
+            is_migrating: matches!(job, Some("migration in" | "migration out")),
+            has_left: job == Some("migration out") && value("<job", "phase") == Some("confirm3"),
+            job: job.or(has_block_job.then_some("block")).map(str::to_owned),
+            is_ours: ['"', '\'']
+                .iter()
+                .any(|quote| domain.contains(&format!(" owner={quote}{owner}{quote}"))),
+        })
+    }
 }
 
 impl Qemu {
@@ -66,21 +94,7 @@ impl Qemu {
 
     /// What libvirt has recorded, which it may keep for a moment after the process has ended.
     pub(super) fn recorded(&self) -> Option<Status> {
-        let text = read_to_string(self.file("xml")).ok()?;
-        let (_, head) = text.split_once("<domstatus")?;
-        let value = |name: &str| {
-            let (_, rest) = head.split_once(&format!(" {name}='"))?;
-            Some(rest.split_once('\'')?.0.to_owned())
-        };
-        let owner = &self.owner;
-        Some(Status {
-            state: value("state")?,
-            reason: value("reason").unwrap_or_default(),
-            is_migrating: head.contains(" async='migration "),
-            is_ours: ['"', '\'']
-                .iter()
-                .any(|quote| head.contains(&format!(" owner={quote}{owner}{quote}"))),
-        })
+        Status::parse(&read_to_string(self.file("xml")).ok()?, &self.owner)
     }
 
     /// The group's guest, if its process lives.
@@ -258,8 +272,24 @@ fn scope_in(places: &str) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::scope_in;
+    use super::{Status, scope_in};
     use std::path::PathBuf;
+
+    #[test]
+    fn a_guest_has_left_only_when_libvirt_has_recorded_the_confirmation() {
+        let job = |phase| format!("<job type='none' async='migration out' phase='{phase}'/>");
+        let status = |head: &str, metadata: &str| {
+            let record = format!("<domstatus state='paused'>{head}<domain id='1'>{metadata}");
+            Status::parse(&record, "alpha/web").unwrap()
+        };
+        assert!(status(&job("confirm3"), "").has_left);
+        for phase in ["perform3", "perform3_done", "confirm3_cancelled"] {
+            let status = status(&job(phase), "");
+            assert!(status.is_migrating && !status.has_left, "{phase}");
+        }
+        let quoted = status("", &job("confirm3"));
+        assert!(!quoted.is_migrating && !quoted.has_left && quoted.job.is_none());
+    }
 
     #[test]
     fn only_a_control_group_of_the_guest_itself_is_frozen() {

@@ -33,6 +33,8 @@ pub(super) struct Running {
     pub(super) digest: String,
     /// The checksum of the last definition whose live changes have all been tried.
     pub(super) tried: u32,
+    /// The targets of the disks whose files have changed under the guest, in any boot.
+    pub(super) exchanged: BTreeSet<String>,
     /// By target, such as `vda`.
     disks: BTreeMap<String, Chain>,
     /// The checksum of each part of the definition that the guest has.
@@ -188,6 +190,7 @@ impl Running {
             boot,
             digest,
             tried: definition.checksum(),
+            exchanged: BTreeSet::new(),
             disks: disks
                 .map(|disk| (target_of(disk).to_owned(), Chain::of(disk)))
                 .collect(),
@@ -278,6 +281,7 @@ impl Running {
                 Some(stored) => {
                     new_images.extend(super::images::image_of(disk));
                     take_source(stored, disk);
+                    self.exchanged.insert(target.to_owned());
                 }
                 // The operator has removed it, and that is pending.
                 None if known.is_some() => {

@@ -7,8 +7,10 @@
 
 use super::Machine;
 use super::notes::Sent;
+use super::records::Records;
 use super::virsh::Virsh;
 use crate::host::now;
+use crate::host::realtime::make_thread_preferred;
 use crate::keeper::below;
 use crate::kinds::Trouble;
 use crate::kinds::errand::{Errand, Heard};
@@ -17,12 +19,13 @@ use nix::unistd::getpid;
 use quorum_core::migration::{ASSIGNMENT, TARGET, Verdict};
 use quorum_core::views::memory_text;
 use std::ffi::OsStr;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::LazyLock;
+use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{Builder, sleep};
 use std::time::Duration;
 
-/// From one look at libvirt's log to the next. The guest stands still for half of it on average.
-const LOOK: Duration = Duration::from_millis(4);
+/// The longest time between two looks at the migration. Each change of libvirt's record brings one.
+const LOOK: Duration = Duration::from_millis(10);
 /// From one report of progress, or one request to abort, to the next.
 const PROGRESS: Duration = Duration::from_secs(1);
 /// libvirt is restarted if it has not ended an aborted migration after this time. Guests outlive that.
@@ -33,6 +36,9 @@ const PAUSED_MAX: Duration = Duration::from_secs(10);
 const ASK_MAX: Duration = Duration::from_secs(5);
 /// A pause for one of these reasons is not the migration's, and is left to the checks of the guest.
 const OTHER_PAUSES: [&str; 4] = ["user", "ioerror", "watchdog", "panicked"];
+
+/// Closing a watch takes the kernel several milliseconds, so this one lasts as long as the worker.
+static RECORDS: LazyLock<Records> = LazyLock::new(Records::watch);
 
 enum News {
     Progress(String),
@@ -73,18 +79,24 @@ impl Machine {
             Ok(()) => Verdict::Left,
             Err(why) => self.settle(&sent, why, say),
         };
-        if verdict == Verdict::Left {
-            // libvirt is ending it, too, and takes longer. Not even a libvirt that restarts now can resume it.
-            self.qemu.strike();
-        }
         sent.verdict = Some(verdict.to_string());
         self.notes.note_sent(&sent)?;
+        if verdict == Verdict::Left {
+            // libvirt is ending it, too, and takes longer.
+            self.qemu.strike();
+        }
         Ok(verdict)
     }
 
-    /// libvirt logs this when the target has confirmed the copy, before it ends the process here.
+    /// Whether the target has confirmed the copy. libvirt's record shows that first, and its log
+    /// keeps it after the process has ended.
     fn has_left(&self, sent: &Sent) -> bool {
-        self.qemu.ended_for(sent.log_length).as_deref() == Some("migrated")
+        // Between the two, the old process hands its SPICE clients over, so it must not be killed.
+        let mut displays = self.settings.definition.devices("graphics");
+        let has_spice = displays.any(|one| one.get("type") == Some("spice"));
+        let status = self.qemu.recorded().filter(|_| !has_spice);
+        status.is_some_and(|status| status.is_ours && status.has_left)
+            || self.qemu.ended_for(sent.log_length).as_deref() == Some("migrated")
     }
 
     /// Returns when the guest has left, or with the reason for which `virsh` has ended.
@@ -96,6 +108,8 @@ impl Machine {
         };
         spawn(Box::new(self.follower(news_in.clone())))?;
         spawn(Box::new(self.command(news_in)))?;
+        // The guest stands still until this thread has reported.
+        let _as_it_is = make_thread_preferred();
         let (mut aborted, mut ends_by) = (None, None);
         while !self.has_left(sent) {
             // libvirt cannot abort a `virsh` that still waits for its connection to a dead target.
@@ -104,7 +118,7 @@ impl Machine {
                     let _gone = kill(child, Signal::SIGKILL);
                 }
             }
-            match news.recv_timeout(LOOK) {
+            match news.try_recv() {
                 Ok(News::Progress(text)) => say(&text),
                 Ok(News::Aborted(why)) => {
                     aborted = Some(why);
@@ -113,8 +127,8 @@ impl Machine {
                 Ok(News::Ended(end)) => {
                     return end.map(drop).map_err(|why| aborted.unwrap_or(why.0));
                 }
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return Err("virsh has gone".into()),
+                Err(TryRecvError::Empty) => RECORDS.wait(LOOK),
+                Err(TryRecvError::Disconnected) => return Err("virsh has gone".into()),
             }
         }
         Ok(())

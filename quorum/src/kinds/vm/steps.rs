@@ -3,6 +3,7 @@
 use super::Machine;
 use super::census::Census;
 use super::notes::Holder;
+use super::storage::{self, Access, Medium};
 use super::virsh::{ANSWER_MAX, HERE, INPUT, compares_cpus};
 use super::xml::Element;
 use crate::kinds::standby::tool;
@@ -10,6 +11,7 @@ use crate::kinds::{Kind, Outcome, Trouble};
 use quorum_core::guest::NETWORK;
 use quorum_core::migration::{ADDRESS, Step, TARGET, Verdict};
 use std::net::Ipv6Addr;
+use std::path::Path;
 
 pub(super) struct Worker {
     machine: Machine,
@@ -79,8 +81,8 @@ impl Machine {
 
     /// Checks that the guest runs, that libvirt on the target answers, and that it has the CPU that the guest sees now.
     fn can_leave(&self) -> Outcome {
-        match self.qemu.status() {
-            Some(status) if status.state == "running" => {}
+        let job = match self.qemu.status() {
+            Some(status) if status.state == "running" => status.job,
             Some(status) => {
                 return Err(Trouble(format!(
                     "the guest is {} ({})",
@@ -88,7 +90,7 @@ impl Machine {
                 )));
             }
             None => return Err(Trouble("the guest does not run".into())),
-        }
+        };
         self.can_hand_over_tpm()?;
         let (name, uri) = (self.settings.definition.name(), self.target_uri());
         if self.parameter(ADDRESS).is_empty() {
@@ -102,14 +104,20 @@ impl Machine {
                 "libvirt moves no guest whose snapshots it knows: virsh snapshot-delete {name} {snapshot} --metadata"
             )));
         }
+        if let Some(job) = job {
+            let command = if job == "block" {
+                "blockjob"
+            } else {
+                "domjobabort"
+            };
+            return Err(Trouble(format!(
+                "the guest has a {job} job: wait for its end, or abort it with virsh {command} {name}"
+            )));
+        }
         // This has the features that the guest sees. `--migratable` has those that it was defined
         // with.
         let domain = Element::parse(&self.virsh.on_guest("dumpxml", &[])?)?;
-        if domain.descendants().iter().any(|one| one.name == "mirror") {
-            return Err(Trouble(format!(
-                "the guest has a block job: finish or abort it with virsh blockjob {name}"
-            )));
-        }
+        has_its_files(&domain)?;
         let compared = match domain.get_at("cpu", "mode") {
             Some("custom") => self.virsh.has_cpu(&uri, &domain),
             Some("host-passthrough") if compares_cpus(&domain) => {
@@ -121,6 +129,25 @@ impl Machine {
         };
         compared.map_err(|why| Trouble(format!("{uri}: {why}")))
     }
+}
+
+/// A guest keeps a deleted file open, such as an installation medium, but its copy cannot open it.
+fn has_its_files(domain: &Element) -> Outcome {
+    let disks = domain
+        .at("devices")
+        .into_iter()
+        .flat_map(|all| all.all("disk"));
+    let missing = disks.flat_map(storage::of_disk).find(|one| {
+        one.medium == Medium::File
+            && one.access != Access::Optional
+            && matches!(Path::new(&one.name).try_exists(), Ok(false))
+    });
+    missing.map_or(Ok(()), |one| {
+        Err(Trouble(format!(
+            "the guest uses {}, which was deleted: eject it with virsh change-media, or save it with virsh blockcopy --pivot",
+            one.name
+        )))
+    })
 }
 
 impl Worker {

@@ -175,6 +175,7 @@ pub(super) fn of_domain(domain: &Element, guest: &str) -> Result<Vec<Storage>, T
             _ => all.extend(of_device(device)),
         }
     }
+    all.extend(written_firmware(domain));
     all.extend(firmware_variables(domain, guest)?);
     let arguments = domain.children.iter();
     let arguments = arguments.filter(|one| one.name.ends_with(":commandline"));
@@ -238,6 +239,19 @@ fn state_in_folder_of(file: &str, what: &'static str) -> Storage {
     )
 }
 
+/// A flash image that is not read-only holds the firmware together with its variables.
+fn written_firmware(domain: &Element) -> Option<Storage> {
+    let is_alone = !domain.has("os/nvram") && domain.get_at("os", "firmware").is_none();
+    let is_written = domain
+        .get_at("os/loader", "readonly")
+        .map_or(is_alone, |flag| flag == "no");
+    let is_flash = domain.get_at("os/loader", "type") == Some("pflash");
+    let image = domain
+        .text_at("os/loader")
+        .filter(|_| is_flash && is_written)?;
+    Some(Storage::new(Medium::File, image, Access::Exclusive))
+}
+
 fn firmware_variables(domain: &Element, guest: &str) -> Result<Option<Storage>, Trouble> {
     let loader = |name| domain.get_at("os/loader", name);
     let is_efi = domain.get_at("os", "firmware") == Some("efi") || loader("type") == Some("pflash");
@@ -250,6 +264,7 @@ fn firmware_variables(domain: &Element, guest: &str) -> Result<Option<Storage>, 
             ..state_in_folder_of(&file, "the firmware variables")
         })),
         Some((medium, name)) => Ok(Some(Storage::new(medium, &name, Access::Exclusive))),
+        None if written_firmware(domain).is_some() => Ok(None),
         None if is_efi && loader("stateless") != Some("yes") => Err(Trouble(format!(
             "libvirt would keep the firmware variables of {guest} on one host, and a failover would lose them: \
              name a file on shared storage in <os>, as <nvram>/srv/vm/{guest}_VARS.fd</nvram>"

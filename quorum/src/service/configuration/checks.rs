@@ -122,7 +122,14 @@ impl Checks<'_> {
             given.or_insert_with(|| "secret".to_owned());
         }
         let checked = if kind == quorum_core::migration::GUEST {
-            kinds::vm::check_change(known.map(|known| &known.parameters), &parameters)
+            let present = self.database.views().groups.get(group);
+            present
+                .map_or(Ok(()), |group| {
+                    kinds::vm::check_not_outdated(group, name, &parameters)
+                })
+                .and_then(|()| {
+                    kinds::vm::check_change(known.map(|known| &known.parameters), &parameters)
+                })
         } else {
             kinds::check(kind, &parameters)
         };

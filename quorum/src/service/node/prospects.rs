@@ -80,7 +80,12 @@ impl Prospect {
         let prospects = Self::with_units(verb, views);
         prospects.iter().try_for_each(|one| {
             let before = views.groups.get(&one.group);
-            validate(before, &one.group, &one.name, &one.kind, &one.parameters)
+            validate(before, &one.group, &one.name, &one.kind, &one.parameters)?;
+            if !one.is_guest() {
+                return Ok(());
+            }
+            kinds::vm::check_images_are_free(views, &one.group, &one.parameters)
+                .map_err(|why| conflict(&one.group, why))
         })
     }
 
@@ -311,6 +316,10 @@ fn validate(
 ) -> Result<(), Problem> {
     kinds::about(kind).map_err(|why| Problem::new(code::NO_SUCH, why.0, "qctl resource kinds"))?;
     let checked = if kind == GUEST {
+        if let Some(before) = before {
+            kinds::vm::check_not_outdated(before, name, parameters)
+                .map_err(|why| conflict(group, why))?;
+        }
         let before = before.and_then(|group| group.guests().find(|one| one.name == name));
         kinds::vm::check_change(before.map(|one| &one.parameters), parameters)
     } else {
@@ -320,6 +329,11 @@ fn validate(
         let message = format!("{group}.{name} is invalid: {why}");
         Problem::new(code::USAGE, message, format!("qctl resource kinds {kind}"))
     })
+}
+
+fn conflict(group: &str, why: kinds::Trouble) -> Problem {
+    let next = format!("correct the definition of {group}, and repeat the command");
+    Problem::new(code::REFUSED, why.0, next)
 }
 
 fn is_strict(resource: &Resource) -> bool {

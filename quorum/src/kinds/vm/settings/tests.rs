@@ -53,6 +53,10 @@ fn what_a_cluster_cannot_run_is_refused_with_its_cause() {
         (xml("", "<graphics passwd='x'/>"), "password"),
         (xml("", "<hostdev/>"), "live=no"),
         (xml("", IMAGE), "--fence none"),
+        (
+            xml("<os><loader type='pflash'>/efi.fd</loader></os>", ""),
+            "/efi.fd cannot be reserved",
+        ),
         (xml("", &LUN.replace("disk/by-id/wwn-1", "sdb")), "by-id"),
     ] {
         let refusal = settings(&xml, &[]).err().unwrap_or_default();

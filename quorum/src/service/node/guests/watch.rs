@@ -10,23 +10,20 @@
 //! a guest that was started by hand. A node without guests has none of these threads.
 
 use crate::kinds::Place;
-use crate::kinds::vm::{Census, Claimed, Findings, Follower, Machine, RUNNING, Record, Task};
-use nix::poll::{PollFd, PollFlags, poll};
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use crate::kinds::vm::{Census, Claimed, Findings, Follower, Machine, Record, Records, Task};
 use quorum_core::guest::Notice;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views};
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread::{Builder, sleep};
+use std::thread::Builder;
 use std::time::Duration;
 
-/// The longest time between two looks, in milliseconds.
-const LOOK_MS: u16 = 1000;
+/// The longest time between two looks.
+const LOOK: Duration = Duration::from_secs(1);
 /// A notice is cut off after this many characters, because it travels with every state of the node.
 const NOTICE_MAX: usize = 600;
 /// The parameters in which resources of other types name disks.
@@ -97,22 +94,9 @@ impl Drop for Watch {
 /// Sends [`Input::Look`] at each of libvirt's events, which all replace or remove a file, and
 /// otherwise once a second.
 fn wake(inputs: &Sender<Input>) {
-    let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK);
+    let records = Records::watch();
     while inputs.send(Input::Look).is_ok() {
-        let Ok(inotify) = &inotify else {
-            sleep(Duration::from_millis(LOOK_MS.into()));
-            continue;
-        };
-        // The folder appears when libvirt first starts.
-        let _not_yet = inotify.add_watch(
-            RUNNING,
-            AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,
-        );
-        let _in_any_case = poll(
-            &mut [PollFd::new(inotify.as_fd(), PollFlags::POLLIN)],
-            LOOK_MS,
-        );
-        while inotify.read_events().is_ok() {}
+        records.wait(LOOK);
     }
 }
 

@@ -1,0 +1,35 @@
+//! Waits for libvirt to write its record of a running guest, which it does at every event.
+
+use super::qemu::RUNNING;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use std::os::fd::AsFd;
+use std::thread::sleep;
+use std::time::Duration;
+
+/// A watch on the records of all guests of this host.
+pub(crate) struct Records(Option<Inotify>);
+
+impl Records {
+    pub(crate) fn watch() -> Self {
+        Self(Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok())
+    }
+
+    /// Returns when a record is replaced or removed, and after `limit` at the latest.
+    pub(crate) fn wait(&self, limit: Duration) {
+        let Some(inotify) = &self.0 else {
+            return sleep(limit);
+        };
+        // The folder appears when libvirt first starts.
+        let _not_yet = inotify.add_watch(
+            RUNNING,
+            AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,
+        );
+        let limit = PollTimeout::try_from(limit).unwrap_or(PollTimeout::MAX);
+        let _in_any_case = poll(
+            &mut [PollFd::new(inotify.as_fd(), PollFlags::POLLIN)],
+            limit,
+        );
+        while inotify.read_events().is_ok() {}
+    }
+}
