@@ -2,14 +2,16 @@
 //!
 //! Linux resends a lost segment after 200 ms at the earliest, which is longer than a command may
 //! take. Since Linux 6.15 a socket can choose a lower minimum.
+//!
+//! The minimum must be set before the handshake. The kernel seeds its estimate from the minimum in
+//! force then, and needs about ten round trips to come down from 200 ms.
 
 #![expect(
     unsafe_code,
     reason = "setsockopt TCP_RTO_MIN_US, which no library offers yet"
 )]
 
-use std::net::TcpStream;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 
 /// From linux/tcp.h.
 const TCP_RTO_MIN_US: libc::c_int = 45;
@@ -18,13 +20,14 @@ const TCP_RTO_MIN_US: libc::c_int = 45;
 const RESEND_AFTER_US: libc::c_int = 20_000;
 
 /// Makes this end resend a lost segment 20 ms after its acknowledgement was due. Returns false,
-/// and changes nothing, if the kernel does not support that.
-pub fn resend_early(stream: &TcpStream) -> bool {
+/// and changes nothing, if the kernel does not support that. Call it on a listener, whose
+/// connections inherit the setting, or on a socket that is not connected yet.
+pub fn resend_early(socket: &impl AsFd) -> bool {
     let value = RESEND_AFTER_US;
     // SAFETY: the descriptor is open, and the kernel reads one `c_int` of 4 bytes from `value`.
     let result = unsafe {
         libc::setsockopt(
-            stream.as_raw_fd(),
+            socket.as_fd().as_raw_fd(),
             libc::IPPROTO_TCP,
             TCP_RTO_MIN_US,
             (&raw const value).cast(),
@@ -32,4 +35,55 @@ pub fn resend_early(stream: &TcpStream) -> bool {
         )
     };
     result == 0
+}
+
+/// Opens a connection that [resends early](resend_early) from its first segment on.
+///
+/// # Errors
+/// As [`std::net::TcpStream::connect_timeout`].
+#[cfg(feature = "initiator")]
+pub fn connect(
+    address: std::net::SocketAddr,
+    timeout: std::time::Duration,
+) -> std::io::Result<std::net::TcpStream> {
+    use socket2::{Domain, Socket, Type};
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    resend_early(&socket);
+    socket.connect_timeout(&address.into(), timeout)?;
+    Ok(socket.into())
+}
+
+#[cfg(all(test, feature = "initiator"))]
+mod tests {
+    use super::{connect, resend_early};
+    use std::net::{TcpListener, TcpStream};
+    use std::os::fd::AsRawFd;
+    use std::time::Duration;
+
+    /// The kernel's retransmission timeout, which is the third word of `tcp_info`.
+    fn timeout(stream: &TcpStream) -> Duration {
+        let (mut info, mut length) = ([0u32; 3], 12);
+        // SAFETY: the descriptor is open, and the kernel writes at most `length` bytes to `info`.
+        let result = unsafe {
+            libc::getsockopt(
+                stream.as_raw_fd(),
+                libc::IPPROTO_TCP,
+                libc::TCP_INFO,
+                info.as_mut_ptr().cast(),
+                &raw mut length,
+            )
+        };
+        assert_eq!(result, 0);
+        Duration::from_micros(info[2].into())
+    }
+
+    #[test]
+    fn both_ends_of_a_new_connection_resend_early_if_the_kernel_can() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let is_supported = resend_early(&listener);
+        let client = connect(listener.local_addr().unwrap(), Duration::from_secs(60)).unwrap();
+        for end in [client, listener.accept().unwrap().0] {
+            assert_eq!(timeout(&end) < Duration::from_millis(200), is_supported);
+        }
+    }
 }

@@ -193,7 +193,7 @@ impl World {
         let claimed = self.disks[disk]
             .log
             .claim((number, key), incarnation, claim);
-        let (open, opened, transactions) = match claimed {
+        let (mut open, opened, transactions) = match claimed {
             Ok(claimed) => claimed,
             Err(why) => return LogNews::Ended(why),
         };
@@ -205,6 +205,9 @@ impl World {
             } else if state.claimed <= last.epoch {
                 self.disks[disk].had_unclaimed = last;
             }
+        }
+        if let Some(recent) = open.log.take_recent() {
+            self.report_log(number, slot, recent);
         }
         if let Some(one) = self.slot(number, slot) {
             one.writer.open = Some(open);

@@ -241,7 +241,8 @@ impl Work {
         let node = u32::from(self.node);
         let claimed = crate::log::claim_opened(open, &right, wanted, node);
         let Claimed { log, replay, .. } = claimed.map_err(|why| why.to_string())?;
-        let (log, opened) = TermLog::begin(log, replay, claim)?;
+        let (mut log, opened) = TermLog::begin(log, replay, claim)?;
+        self.pass_on(log.take_recent());
         self.open = Some((log, right));
         Ok(opened)
     }

@@ -126,6 +126,7 @@ impl Caller {
         Request::Hello {
             cluster: self.cluster,
             seen: lock(&self.hosts).get(&host).map_or(0, |known| known.seen),
+            takes_sparse: Some(true),
         }
     }
 }

@@ -14,7 +14,7 @@ use rustls::{ClientConnection, StreamOwned};
 use socket2::SockRef;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
@@ -159,9 +159,8 @@ impl Connection {
         until: Instant,
     ) -> io::Result<Self> {
         let left = until.saturating_duration_since(Instant::now());
-        let stream = TcpStream::connect_timeout(&address, left.max(Duration::from_millis(1)))?;
+        let stream = scsi::tcp::connect(address, left.max(Duration::from_millis(1)))?;
         stream.set_nodelay(true)?;
-        scsi::tcp::resend_early(&stream);
         let tls = tls::client_config(caller.identity(), &[PROTOCOL], name.fingerprint);
         let server = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::new(tls.map_err(io::Error::other)?), server);
@@ -184,7 +183,11 @@ impl Connection {
     pub(super) fn exchange(&mut self, request: &Request, until: Instant) -> io::Result<Reply> {
         self.peer.sock.until = Some(until);
         wire::send(&mut self.peer, request)?;
-        wire::receive(&mut self.peer)
+        let mut reply = wire::receive(&mut self.peer)?;
+        if let Reply::Done(done) = &mut reply {
+            done.restore_zeros()?;
+        }
+        Ok(reply)
     }
 
     /// A server sends nothing unasked, so anything readable means that it has closed. Noticing that before sending

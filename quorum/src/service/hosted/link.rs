@@ -60,6 +60,11 @@ impl Link {
         self.dial = Some(Dial::start(&self.caller, &self.name));
     }
 
+    /// Closes the connection, so that the next request makes a new one.
+    pub(super) fn disconnect(&mut self) {
+        self.connection = None;
+    }
+
     /// Returns when there is a connection.
     pub(super) fn connect(&mut self, until: Instant) -> Result<(), String> {
         self.connection = Some(self.take_connection(until)?);

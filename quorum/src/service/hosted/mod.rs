@@ -14,6 +14,7 @@
 //! | `wire`, `server`, `link` | the protocol and its two ends |
 //! | `dial` | how a node connects |
 //! | `summary` | the host reads its log for a node |
+//! | `delta` | which parts of its database the node has already |
 //! | `client` | such a disk as a [`scsi::disk::Disk`] |
 //! | `probes` | which of these disks respond |
 //! | [`witness`] | a machine that hosts a disk and nothing else |
@@ -28,6 +29,7 @@
 //! * a file that is not the one this machine last wrote is replaced by an empty log, unless it is the only disk.
 
 mod client;
+mod delta;
 mod dial;
 mod file;
 mod link;

@@ -18,9 +18,10 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 
-/// Now and then a question is padded beyond a jumbo frame, to find a link that drops large packets.
+/// Now and then a probe does what a takeover does. It connects again, since a firewall may pass
+/// only established connections, and it sends more than a jumbo frame, to find a wrong MTU.
+const THOROUGH_EVERY: u64 = 5;
 const PADDED_BYTES: usize = 10_000;
-const PADDED_EVERY: u64 = 5;
 
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
@@ -111,8 +112,11 @@ fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
     for round in 0u64.. {
         let mut roster = serde_json::to_vec(&lock(probe).roster).unwrap_or_default();
         let has_answered = matches!(lock(probe).result, Some(Ok(())));
-        if !has_answered || round.is_multiple_of(PADDED_EVERY) {
+        if !has_answered || round.is_multiple_of(THOROUGH_EVERY) {
             roster.resize(roster.len().max(PADDED_BYTES), b' ');
+        }
+        if has_answered && round.is_multiple_of(THOROUGH_EVERY) {
+            link.disconnect();
         }
         let asked = Instant::now();
         let answer = link.ask(&Request::Roster(roster), asked + ANSWER_MAX);

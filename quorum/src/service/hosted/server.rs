@@ -95,6 +95,7 @@ impl Server {
                 address: *address,
                 source,
             })?;
+            scsi::tcp::resend_early(&listener);
             let listener = Arc::new(listener);
             let (shared, socket) = (Arc::clone(&server.shared), Arc::clone(&listener));
             let thread = spawn(move || shared.accept(&socket)).map_err(CommsError::Thread)?;
@@ -163,7 +164,6 @@ impl Shared {
 
     fn serve(&self, number: u64, stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        scsi::tcp::resend_early(&stream);
         let keepalive = TcpKeepalive::new().with_time(IDLE).with_interval(IDLE);
         SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
         let until = Some(Instant::now() + HANDSHAKE_MAX);
@@ -172,7 +172,7 @@ impl Shared {
         let mut request: Request = wire::receive(&mut peer)?;
         let certificate = peer.conn.peer_certificates().and_then(<[_]>::first);
         let node = certificate.and_then(|certificate| Fingerprint::of(certificate).ok());
-        let (Some(node), Request::Hello { .. }) = (node, &request) else {
+        let (Some(node), &Request::Hello { takes_sparse, .. }) = (node, &request) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         self.proved(number, node);
@@ -181,10 +181,13 @@ impl Shared {
         let _unprivileged = make_thread_preferred();
         let (mut era, mut summaries) = (0, Summaries::default());
         loop {
-            let reply = match Question::of(&request) {
+            let mut reply = match Question::of(&request) {
                 Some(question) => self.summarize(node, &mut era, &mut summaries, &question),
                 None => self.answer(node, &mut era, &request),
             };
+            if let (Reply::Done(done), Some(true)) = (&mut reply, takes_sparse) {
+                done.omit_zeros();
+            }
             wire::send(&mut peer, &reply)?;
             if matches!(reply, Reply::Refused(_) | Reply::Failed(_)) {
                 return Ok(());

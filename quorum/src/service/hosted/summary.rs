@@ -1,8 +1,8 @@
 //! A host reads the log on its own disk, and sends a node only the result.
 //!
 //! Reading a log block by block moves several megabytes in dozens of round trips. A summary has the
-//! log's outline and the digest of its database. It has the database itself only if the node's copy
-//! has another digest.
+//! log's outline and the digest of its database. If the node's copy has another digest, the
+//! database follows the summary, and the node reads [the parts that it lacks](super::delta).
 //!
 //! The two commands are vendor-specific SCSI commands. A host that does not know them refuses them,
 //! and the node reads the blocks. So it does for its own disk, and for a log that does not open.
@@ -16,9 +16,9 @@
 //!
 //! SUMMARIZE returns the summary's length in 4 bytes and its first bytes; READ SUMMARY the others.
 
-use super::lock;
 use super::unit::HostedUnit;
 use super::wire::{Done, Request, TRANSFER_BYTES_MAX};
+use super::{delta, lock};
 use crate::lun::Lun;
 use minicbor::{Decode, Encode};
 use qlog::{OpenError, Recovered, Storage};
@@ -36,12 +36,13 @@ const SUMMARIZE: u8 = 0xc0;
 const READ_SUMMARY: u8 = 0xc1;
 
 /// It changes whenever an older host would replay a log to another database than the node.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
-/// What fits into the first window of a TCP connection.
-const FIRST_BYTES: usize = 12 << 10;
+/// Room for a summary and the first block of the database, which has the position and so always
+/// differs. Without its zeros, that fits into the first window of a TCP connection.
+const FIRST_BYTES: usize = 17 << 10;
 
-const SUMMARY_BYTES_MAX: usize = Database::SNAPSHOT_BYTES_MAX + (128 << 10);
+const SUMMARY_BYTES_MAX: usize = 256 << 10;
 
 /// A small machine may need this long to replay a full log.
 const SUMMARIZE_MAX: Duration = Duration::from_secs(3);
@@ -62,7 +63,12 @@ struct Summary {
     outline: Vec<u8>,
     #[n(1)]
     digest: u64,
-    #[cbor(n(2), with = "minicbor::bytes")]
+    /// Zero if the node has the same database.
+    #[n(2)]
+    database_bytes: usize,
+    #[n(3)]
+    block_hashes: Vec<u64>,
+    #[cbor(skip)]
     database: Option<Vec<u8>>,
 }
 
@@ -73,7 +79,7 @@ pub(in crate::service) fn open_log<S: Storage + Clone>(
     reading: Reading,
     copy: &Database,
 ) -> Result<(Recovered<S>, Replayed), OpenError> {
-    let summary = match lun.is_hosted().then(|| fetch(lun, reading, copy.digest())) {
+    let summary = match lun.is_hosted().then(|| fetch(lun, reading, copy)) {
         Some(Ok(summary)) => summary,
         Some(Err(source)) if reading == Reading::Claim => {
             let what = "the summary of the log";
@@ -93,7 +99,7 @@ pub(in crate::service) fn open_log<S: Storage + Clone>(
 }
 
 /// None if the host gives no summary.
-fn fetch(lun: &Lun, reading: Reading, digest: u64) -> io::Result<Option<Summary>> {
+fn fetch(lun: &Lun, reading: Reading, copy: &Database) -> io::Result<Option<Summary>> {
     let command = |code: u8, argument: u64| {
         let mut bytes = [0; 16];
         bytes[..3].copy_from_slice(&[code, VERSION, reading as u8]);
@@ -101,22 +107,42 @@ fn fetch(lun: &Lun, reading: Reading, digest: u64) -> io::Result<Option<Summary>
         Cdb::new(&bytes).expect("16 bytes are a CDB")
     };
     let mut first = vec![0; FIRST_BYTES];
-    let moved = lun.ask(&command(SUMMARIZE, digest), &mut first, SUMMARIZE_MAX)?;
+    let moved = lun.ask(
+        &command(SUMMARIZE, copy.digest()),
+        &mut first,
+        SUMMARIZE_MAX,
+    )?;
     first.truncate(moved.unwrap_or(0));
     let Some((length, start)) = first.split_first_chunk() else {
         return Ok(None);
     };
     let length = u32::from_be_bytes(*length) as usize;
-    if !(start.len()..=SUMMARY_BYTES_MAX).contains(&length) {
+    if length > SUMMARY_BYTES_MAX {
         return Ok(None);
     }
-    let mut bytes = start.to_vec();
-    bytes.resize(length, 0);
-    lun.fetch(&mut bytes[start.len()..], |piece| {
-        let offset = (first.len() + piece.start) as u64;
-        command(READ_SUMMARY, offset << 32 | piece.len() as u64)
-    })?;
-    Ok(minicbor::decode(&bytes).ok())
+    // Offsets count from the end of the length. What the first answer had is not fetched again.
+    let read = |offset: usize, buffer: &mut [u8]| {
+        let known = start.get(offset..).unwrap_or_default();
+        let (head, rest) = buffer.split_at_mut(known.len().min(buffer.len()));
+        head.copy_from_slice(&known[..head.len()]);
+        lun.fetch(rest, |piece| {
+            let offset = (size_of::<u32>() + offset + head.len() + piece.start) as u64;
+            command(READ_SUMMARY, offset << 32 | piece.len() as u64)
+        })
+    };
+    let mut bytes = vec![0; length];
+    read(0, &mut bytes)?;
+    let fits = |summary: &Summary| summary.database_bytes <= Database::SNAPSHOT_BYTES_MAX;
+    let Some(mut summary) = minicbor::decode(&bytes).ok().filter(fits) else {
+        return Ok(None);
+    };
+    if summary.database_bytes > 0 {
+        let database = summary.database.insert(vec![0; summary.database_bytes]);
+        for range in delta::fill(database, &summary.block_hashes, &copy.to_bytes()) {
+            read(length + range.start, &mut database[range])?;
+        }
+    }
+    Ok(Some(summary))
 }
 
 impl Summary {
@@ -125,10 +151,13 @@ impl Summary {
         let mut replayed = Replayed::default();
         let log = qlog::open(unit.blocks(), &mut replayed).ok()?;
         let database = replayed.into_database()?;
+        let bytes = (database.digest() != known).then(|| database.to_bytes());
         Some(Self {
             outline: log.outline(),
             digest: database.digest(),
-            database: (database.digest() != known).then(|| database.to_bytes()),
+            database_bytes: bytes.as_ref().map_or(0, Vec::len),
+            block_hashes: delta::block_hashes(bytes.as_deref().unwrap_or_default()),
+            database: bytes,
         })
     }
 
@@ -204,13 +233,16 @@ fn piece(argument: u64) -> Range<usize> {
     offset..offset.saturating_add(length.min(TRANSFER_BYTES_MAX))
 }
 
-/// The summary behind its length. A new thread has ordinary priority, unlike that of a connection.
+/// The summary's length, the summary and the database. A new thread has ordinary priority, unlike
+/// that of a connection.
 fn summarize(unit: &HostedUnit, known: u64) -> Option<Vec<u8>> {
     std::thread::scope(|threads| {
         let thread = std::thread::Builder::new().name("qctl-summary".into());
         let summary = thread.spawn_scoped(threads, || {
             let mut bytes = Vec::new();
-            super::wire::send(&mut bytes, &Summary::of(unit, known)?).ok()?;
+            let summary = Summary::of(unit, known)?;
+            super::wire::send(&mut bytes, &summary).ok()?;
+            bytes.extend(summary.database.unwrap_or_default());
             Some(bytes)
         });
         summary.ok()?.join().ok()?

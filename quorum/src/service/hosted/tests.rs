@@ -3,7 +3,7 @@
 use super::link::Link;
 use super::wire::Request;
 use super::{Caller, DiskName, HostKind, HostedUnit, Label, Member, Roster, Server, lock, open};
-use super::{Reading, open_log};
+use super::{Probes, Reading, open_log};
 use crate::lun::Lun;
 use crate::service::identity::Identity;
 use crate::service::node::Places;
@@ -305,8 +305,12 @@ fn a_name_is_read_back_and_other_disks_have_none() {
     }
 }
 
-/// Forwards connections to the server, and counts the bytes that come back.
-fn relay(server: SocketAddr, delay: Duration) -> (SocketAddr, Arc<AtomicUsize>) {
+/// Forwards this many connections to the server, and counts the bytes that come back.
+fn relay(
+    server: SocketAddr,
+    delay: Duration,
+    connections: usize,
+) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, received) = (
         listener.local_addr().unwrap(),
@@ -323,7 +327,7 @@ fn relay(server: SocketAddr, delay: Duration) -> (SocketAddr, Arc<AtomicUsize>) 
         let _closed = to.shutdown(Shutdown::Both);
     };
     std::thread::spawn(move || {
-        for near in listener.incoming().flatten() {
+        for near in listener.incoming().flatten().take(connections) {
             let (far, count) = (TcpStream::connect(server).unwrap(), Arc::clone(&count));
             let (near_too, far_too) = (near.try_clone().unwrap(), far.try_clone().unwrap());
             std::thread::spawn(move || forward(near, far, Arc::default()));
@@ -338,7 +342,7 @@ fn a_connection_that_takes_longer_than_a_command_serves_a_later_one() {
     let mut world = World::new();
     // Connecting needs four such delays, and a command two.
     let (delay, bound) = (Duration::from_millis(100), Duration::from_millis(350));
-    world.address = relay(world.address, delay).0;
+    world.address = relay(world.address, delay, usize::MAX).0;
     let mut link = Link::new(world.caller.clone(), world.name());
     let roster = serde_json::to_vec(&world.roster).unwrap();
     let mut ask = || {
@@ -378,6 +382,17 @@ fn a_host_sends_a_summary_in_place_of_its_log() {
     };
     let mut database = Database::new();
     database.follow(&transaction).unwrap();
+    let mut later = database.clone();
+    let next = Transaction {
+        position: Position {
+            place: 2,
+            ..transaction.position
+        },
+        previous: transaction.position,
+        what: What::Change(vec![Effect::Set("apps/a".parse().unwrap(), "1".into())]),
+        ..transaction.clone()
+    };
+    later.follow(&next).unwrap();
     let unfenced = || qlog::Claim::new(qlog::Owner::default(), qlog::Fencing::Unfenced);
     let log = qlog::open(world.lun().unfenced(), &mut ())
         .unwrap()
@@ -386,7 +401,7 @@ fn a_host_sends_a_summary_in_place_of_its_log() {
     log.append_durable(&minicbor::to_vec(&transaction).unwrap())
         .unwrap();
 
-    let (address, received) = relay(world.address, Duration::ZERO);
+    let (address, received) = relay(world.address, Duration::ZERO, usize::MAX);
     world.address = address;
     let unit = world.running.as_ref().map(|(_, unit)| Arc::clone(unit));
     let members = [world.node.fingerprint(), world.label.host].map(|key| Member {
@@ -399,6 +414,7 @@ fn a_host_sends_a_summary_in_place_of_its_log() {
     // A node's own disk refuses the commands of a summary, as an older host does.
     for (node, copy, most) in [
         (1, &database, 10_000),
+        (1, &later, 25_000),
         (1, &Database::new(), 80_000),
         (2, &database, 1),
     ] {
@@ -419,4 +435,37 @@ fn a_host_sends_a_summary_in_place_of_its_log() {
             qlog::Lsn(2)
         );
     }
+}
+
+#[test]
+fn a_probe_finds_a_firewall_that_passes_only_established_connections() {
+    let mut world = World::new();
+    let (address, received) = relay(world.address, Duration::ZERO, 1);
+    world.address = address;
+    let mut probes = Probes::new(world.caller.clone());
+    probes.watch(vec![(world.name(), world.roster.clone())]);
+    let until = Instant::now() + Duration::from_secs(60);
+    while probes.failure(world.label.host, Duration::ZERO).is_none() {
+        assert!(Instant::now() < until, "the probe reports no failure");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert_ne!(received.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn zeros_do_not_cross_the_link() {
+    let mut world = World::new();
+    let (address, received) = relay(world.address, Duration::ZERO, usize::MAX);
+    world.address = address;
+    let storage = world.lun().unfenced();
+    let (mut written, mut read) = (vec![0; 64 << 10], vec![1; 64 << 10]);
+    written[1000..1100].fill(7);
+    storage.write_at(0, &written).unwrap();
+    received.store(0, Ordering::Relaxed);
+    storage.read_at(0, &mut read).unwrap();
+    assert!(read == written);
+    assert!(
+        received.load(Ordering::Relaxed) < 4000,
+        "{received:?} bytes"
+    );
 }

@@ -329,6 +329,7 @@ impl State {
             status: outcome.status.0,
             sense: sense.unwrap_or_default(),
             data: outcome.data_in,
+            omitted: None,
         })
     }
 }

@@ -12,7 +12,7 @@ pub(super) const PROTOCOL: &[u8] = b"qctl-disk/1";
 /// The most data in one command. It is what the log writes at once, and it bounds a witness's memory.
 pub(super) const TRANSFER_BYTES_MAX: usize = 256 << 10;
 
-const FRAME_BYTES_MAX: usize = TRANSFER_BYTES_MAX + 1024;
+const FRAME_BYTES_MAX: usize = TRANSFER_BYTES_MAX + 2048;
 
 #[derive(Debug, Encode, Decode)]
 pub(super) enum Request {
@@ -24,6 +24,9 @@ pub(super) enum Request {
         /// The highest change count that this node has had from the disk.
         #[n(1)]
         seen: u64,
+        /// Whether the node understands [`Done::omitted`]. Version 0.1.2 does not.
+        #[n(2)]
+        takes_sparse: Option<bool>,
     },
     #[n(1)]
     Command {
@@ -69,6 +72,42 @@ pub(super) struct Done {
     pub(super) sense: Vec<u8>,
     #[cbor(n(3), with = "minicbor::bytes")]
     pub(super) data: Vec<u8>,
+    /// For each piece of the data, whether it was left out because it has only zeros.
+    #[n(4)]
+    pub(super) omitted: Option<Vec<bool>>,
+}
+
+impl Done {
+    const PIECE_BYTES: usize = 256;
+
+    /// A takeover reads the superblocks many times, and they are mostly zeros.
+    pub(super) fn omit_zeros(&mut self) {
+        let is_zero = |piece: &[u8]| piece == [0; Self::PIECE_BYTES];
+        let pieces = self.data.chunks(Self::PIECE_BYTES);
+        if pieces.clone().any(is_zero) {
+            self.omitted = Some(pieces.clone().map(is_zero).collect());
+            let kept: Vec<&[u8]> = pieces.filter(|piece| !is_zero(piece)).collect();
+            self.data = kept.concat();
+        }
+    }
+
+    pub(super) fn restore_zeros(&mut self) -> io::Result<()> {
+        let Some(omitted) = self.omitted.take() else {
+            return Ok(());
+        };
+        if omitted.len() > FRAME_BYTES_MAX / Self::PIECE_BYTES {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        let sent = std::mem::take(&mut self.data);
+        let mut sent = sent.chunks(Self::PIECE_BYTES);
+        for is_zero in omitted {
+            let zeros = is_zero.then_some([0; Self::PIECE_BYTES].as_slice());
+            let piece = zeros.or_else(|| sent.next());
+            self.data
+                .extend_from_slice(piece.ok_or(io::ErrorKind::InvalidData)?);
+        }
+        Ok(())
+    }
 }
 
 pub(super) fn send(to: &mut impl Write, message: &impl Encode<()>) -> io::Result<()> {

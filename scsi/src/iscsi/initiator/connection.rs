@@ -93,7 +93,7 @@ impl Connection {
     pub(super) fn open(addresses: &[SocketAddr], deadline: Instant) -> Result<Self, LinkError> {
         let mut error = LinkError::Lost("the name has no address".to_owned());
         for address in addresses {
-            match TcpStream::connect_timeout(address, left(deadline)?) {
+            match crate::tcp::connect(*address, left(deadline)?) {
                 Ok(stream) => return Self::over(stream),
                 Err(refused) if refused.kind() == ErrorKind::TimedOut => {
                     error = LinkError::TimedOut;
@@ -106,7 +106,6 @@ impl Connection {
 
     fn over(stream: TcpStream) -> Result<Self, LinkError> {
         stream.set_nodelay(true).map_err(lost)?;
-        crate::tcp::resend_early(&stream);
         SockRef::from(&stream)
             .set_linger(Some(Duration::ZERO))
             .map_err(lost)?;

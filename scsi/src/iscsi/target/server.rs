@@ -63,6 +63,7 @@ impl<S: Store> Server<S> {
     ) -> Result<Self, ServeError> {
         let listen = |address: SocketAddr| {
             let listener = TcpListener::bind(address)?;
+            crate::tcp::resend_early(&listener);
             listener.set_nonblocking(true)?;
             let bound = listener.local_addr()?;
             Ok((listener, bound))
@@ -172,7 +173,6 @@ impl<S: Store> Server<S> {
             let Ok((stream, _)) = self.listeners[listener].accept() else {
                 return;
             };
-            crate::tcp::resend_early(&stream);
             let ready = stream
                 .set_nonblocking(true)
                 .and_then(|()| stream.set_nodelay(true))

@@ -157,6 +157,8 @@ pub enum LogNews {
     MarkSent,
     /// It takes nothing more from this handle, or could not be claimed.
     Ended(String),
+    /// The last records of a log that is being opened. They can bring other disks up to date.
+    Recent(Vec<Record>),
 }
 
 /// What an arbiter knows of the disk that it holds.

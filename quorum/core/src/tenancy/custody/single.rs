@@ -306,7 +306,7 @@ impl Single {
             LogNews::Checkpointed(upto) => link.node.checkpointed(link.now, upto),
             LogNews::WantsCheckpoint => link.node.wants_checkpoint(link.now),
             LogNews::MarkSent => link.node.mark_sent(link.now),
-            LogNews::EpochClaimed(_) => {}
+            LogNews::EpochClaimed(_) | LogNews::Recent(_) => {}
         }
     }
 

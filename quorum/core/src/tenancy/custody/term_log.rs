@@ -8,9 +8,14 @@ use crate::database::{Database, Transaction};
 use crate::ids::{Epoch, Position};
 use crate::update::Record;
 use qlog::{Entry, Log, Lsn, OpenError, Recovered, Replay, Storage, WriteError};
+use std::collections::VecDeque;
 
 /// The object of the log in which a disk of a set keeps the highest epoch that was claimed on it: eight bytes, big-endian.
 const CLAIMED: &str = "claimed-epoch";
+
+/// How many bytes of a log's last records are kept when it is read. They cover what an owner had
+/// written and not yet sent to its members.
+const RECENT_BYTES_MAX: usize = 256 << 10;
 
 /// A log that is read back: a checkpoint and the transactions behind it make the database.
 #[derive(Debug, Default)]
@@ -19,6 +24,8 @@ pub struct Replayed {
     last: Lsn,
     /// What was no transaction that follows the one before it.
     wrong: Option<String>,
+    recent: VecDeque<Vec<u8>>,
+    recent_bytes: usize,
 }
 
 impl Replayed {
@@ -28,7 +35,7 @@ impl Replayed {
         Self {
             database,
             last: Lsn(log.next_lsn().0.saturating_sub(1)),
-            wrong: None,
+            ..Self::default()
         }
     }
 
@@ -73,6 +80,13 @@ impl Replay for Replayed {
         if let Err(misfit) = self.database.follow(&transaction) {
             self.note(format!("record {}: {misfit}", entry.lsn));
         }
+        self.recent.push_back(entry.bytes.to_vec());
+        self.recent_bytes += entry.bytes.len();
+        while self.recent_bytes > RECENT_BYTES_MAX
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.recent_bytes -= oldest.len();
+        }
     }
 }
 
@@ -98,6 +112,8 @@ pub struct TermLog<S> {
     /// Something is behind the last transaction.
     is_sealed: bool,
     has_ended: bool,
+    /// The last records that were read from a disk of a set, until they are reported.
+    recent: Option<VecDeque<Vec<u8>>>,
 }
 
 impl<S: Storage> TermLog<S> {
@@ -132,8 +148,18 @@ impl<S: Storage> TermLog<S> {
             last: read.last,
             is_sealed: true,
             has_ended: false,
+            recent: claim.is_of_a_set.then_some(read.recent),
         };
         Ok((term, opened))
+    }
+
+    /// The news that a driver should report just before [`LogNews::Opened`].
+    pub fn take_recent(&mut self) -> Option<LogNews> {
+        let recent = self.recent.take()?;
+        let records = recent
+            .iter()
+            .filter_map(|bytes| Record::from_bytes(bytes).ok());
+        Some(LogNews::Recent(records.collect()))
     }
 
     /// The handle takes nothing more, and the driver drops it.

@@ -5,6 +5,7 @@ use super::super::link::{Link, Wish};
 use crate::Instant;
 use crate::arbitration::Event;
 use crate::ids::{Epoch, NodeNumber, Position};
+use crate::update::Record;
 use crate::views::DiskPlace;
 
 /// Does this host have a way to the disk?
@@ -79,6 +80,8 @@ pub(super) struct Disk {
     pub(super) ticket: u64,
     /// What its log said when it was last read.
     pub(super) seen: Option<LogState>,
+    /// The last records of its log when that was last claimed.
+    pub(super) recent: Vec<Record>,
     /// A look at its log is under way.
     pub(super) looks: bool,
     pub(super) looks_again_at: Instant,
@@ -105,6 +108,7 @@ impl Disk {
             has_failed: false,
             ticket: 0,
             seen: None,
+            recent: Vec::new(),
             looks: false,
             looks_again_at: Instant::ZERO,
             challenged: None,

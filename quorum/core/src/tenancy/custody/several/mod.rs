@@ -21,6 +21,7 @@
 //! * what is done is on a majority, and every later owner adopts a log that has it;
 //! * while the set changes, everything that needs a majority needs one of the old set and one of the new.
 
+mod catch_up;
 mod changing;
 mod choice;
 mod disk;

@@ -8,13 +8,15 @@
 //! Invariants:
 //! * nothing is written anywhere before a majority of the disks that were read has the claim of the epoch. So every later owner
 //!   chooses a higher one, and its log ranks above all records of this one that were not done;
-//! * a disk gets another state in one atomic step, and never one that lacks what was done with its help;
+//! * a disk gets the records that it lacks, or another state in one atomic step. It never gets a
+//!   state that lacks what was done with its help;
 //! * what a disk has acknowledged counts only as long as its hold and its handle last.
 
 use super::super::guards::Guard;
 use super::super::io::{LogJob, LogNews};
 use super::super::link::Link;
 use super::Several;
+use super::catch_up::missing_records;
 use super::changing::Announcement;
 use super::choice::{agreed, decides};
 use super::disk::{Log, Progress, Stand};
@@ -32,6 +34,8 @@ const LAG_MAX: u64 = 100_000;
 pub(super) struct Writing {
     /// What the records follow, until the node's epoch is durable. From then on that is the node's copy.
     base: Option<Box<Database>>,
+    /// The last records of the adopted log, which the node's copy may lack.
+    adopted: Vec<Record>,
     /// No record of an epoch above this one is written before its claim.
     epoch: Epoch,
     /// The node has begun that epoch; before that it is the highest one that was found.
@@ -63,6 +67,10 @@ impl Several {
         }
         self.writing = Some(Writing {
             base: Some(log.database.clone()),
+            adopted: self
+                .disk(wwid)
+                .map(|disk| disk.recent.clone())
+                .unwrap_or_default(),
             epoch: self.highest,
             is_own: false,
             waiting: Vec::new(),
@@ -134,6 +142,7 @@ impl Several {
         let disk = &mut self.disks[index];
         match (&mut disk.log, news) {
             (_, LogNews::Ended(why)) => disk.fail(link, why),
+            (Log::Reading, LogNews::Recent(records)) => disk.recent = records,
             (Log::Reading, LogNews::Opened { state, .. }) => {
                 disk.log = Log::Read;
                 self.has_read(link, index, state);
@@ -283,13 +292,27 @@ impl Several {
         };
         let base = writing.base.as_deref();
         let base = base.unwrap_or(link.node.copy().database());
-        let is_same =
-            |log: &Database| log.standing() == base.standing() && log.digest() == base.digest();
-        let has_it = disk.seen.take().is_some_and(|log| is_same(&log.database));
+        let missing = disk.seen.take().and_then(|log| {
+            let after = |position| {
+                link.node
+                    .copy()
+                    .records_after(position)
+                    .into_iter()
+                    .flatten()
+            };
+            let later = writing.adopted.last().map(Record::position);
+            let known = after(log.database.position())
+                .chain(&writing.adopted)
+                .chain(later.into_iter().flat_map(after));
+            missing_records(*log.database, base, known)
+        });
+        let has_it = missing.as_ref().is_some_and(Vec::is_empty);
         (progress.has_base, self.is_stale) = (true, true);
         if has_it || !link.stands(Guard::JoinerGetsAll) {
             progress.has = Some(base.position());
             disk.report(link, None);
+        } else if let Some(records) = missing {
+            link.log(disk.slot, LogJob::Append(records));
         } else {
             progress.stores = true;
             let job = LogJob::Replace(base.position(), Bytes(Arc::new(base.to_bytes())));

@@ -1,0 +1,100 @@
+//! Rebuilds a host's database from a similar one, so that only the differences cross the link.
+//!
+//! The host sends a hash of each block. The node looks for those blocks at every offset of its own
+//! bytes with a rolling hash, and fetches the rest. The hash is weak, so the caller must verify the
+//! result.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The hashes of a full database fit into the first answer.
+const BLOCK_BYTES: usize = 8 << 10;
+
+/// Fetching this many known bytes again is cheaper than another round trip.
+const GAP_BYTES_MAX: usize = 2 * BLOCK_BYTES;
+
+const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The hash of each block but the last, which is always fetched.
+pub(super) fn block_hashes(bytes: &[u8]) -> Vec<u64> {
+    let blocks = bytes[..bytes.len().saturating_sub(1)].chunks_exact(BLOCK_BYTES);
+    blocks
+        .map(|block| block.iter().copied().fold(0, push))
+        .collect()
+}
+
+/// Fills the blocks of `wanted` that occur in `similar`, and returns the ranges to fetch.
+pub(super) fn fill(wanted: &mut [u8], hashes: &[u64], similar: &[u8]) -> Vec<Range<usize>> {
+    let found = find(hashes, similar);
+    let mut missing: Vec<Range<usize>> = Vec::new();
+    for (index, block) in wanted.chunks_mut(BLOCK_BYTES).enumerate() {
+        let start = index * BLOCK_BYTES;
+        let known = hashes.get(index).and_then(|hash| found[hash]);
+        match (known, missing.last_mut()) {
+            (Some(known), _) if known.len() == block.len() => block.copy_from_slice(known),
+            (_, Some(last)) if start - last.end <= GAP_BYTES_MAX => last.end = start + block.len(),
+            _ => missing.push(start..start + block.len()),
+        }
+    }
+    missing
+}
+
+/// For each hash, a block of `bytes` that has it.
+fn find<'a>(hashes: &[u64], bytes: &'a [u8]) -> BTreeMap<u64, Option<&'a [u8]>> {
+    let mut found: BTreeMap<_, _> = hashes.iter().map(|hash| (*hash, None)).collect();
+    // Counts the missing hashes by their top bits, which saves the lookup at most offsets.
+    let mut sought = vec![0usize; 1 << 16];
+    let bucket = |hash: u64| (hash >> 48) as usize;
+    found.keys().for_each(|hash| sought[bucket(*hash)] += 1);
+    let oldest_weight = (0..BLOCK_BYTES).fold(1, |weight, _| push(weight, 0));
+    let mut hash = 0;
+    for (last, byte) in bytes.iter().enumerate() {
+        hash = push(hash, *byte);
+        let Some(first) = (last + 1).checked_sub(BLOCK_BYTES) else {
+            continue;
+        };
+        if sought[bucket(hash)] > 0
+            && let Some(block @ None) = found.get_mut(&hash)
+        {
+            *block = Some(&bytes[first..=last]);
+            sought[bucket(hash)] -= 1;
+        }
+        hash = hash.wrapping_sub(oldest_weight.wrapping_mul(bytes[first].into()));
+    }
+    found
+}
+
+fn push(hash: u64, byte: u8) -> u64 {
+    hash.wrapping_add(byte.into()).wrapping_mul(FACTOR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BLOCK_BYTES, block_hashes, fill};
+
+    /// Rebuilds `theirs` from `ours`, and returns the number of blocks that had to be fetched.
+    fn fetched(theirs: &[u8], ours: &[u8]) -> usize {
+        let mut rebuilt = vec![0; theirs.len()];
+        let missing = fill(&mut rebuilt, &block_hashes(theirs), ours);
+        for range in &missing {
+            rebuilt[range.clone()].copy_from_slice(&theirs[range.clone()]);
+        }
+        assert!(rebuilt == theirs);
+        missing
+            .iter()
+            .map(|range| range.len().div_ceil(BLOCK_BYTES))
+            .sum()
+    }
+
+    #[test]
+    fn only_changed_blocks_and_the_last_one_are_fetched() {
+        let ours: Vec<u8> = (0..40_960u32).flat_map(u32::to_be_bytes).collect();
+        let mut theirs = ours.clone();
+        theirs.splice(30_000..30_001, *b"longer");
+        assert_eq!(fetched(&ours, &ours), 1);
+        assert_eq!(fetched(&theirs, &ours), 2);
+        assert_eq!(fetched(&ours, &theirs), 2);
+        assert_eq!(fetched(&ours, b"short"), 20);
+        assert_eq!(fetched(b"", &ours), 0);
+    }
+}
