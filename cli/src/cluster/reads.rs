@@ -38,9 +38,27 @@ impl Read {
 impl Host {
     /// Warns if the reads that follow may be stale. Those reads report any failure themselves.
     pub(super) fn warn_if_stale(&self, context: &mut Context) {
+        Staleness::default().check(self, context);
+    }
+}
+
+/// Tells the user when a node's answers become stale, and when they are current again.
+#[derive(Default)]
+pub(super) struct Staleness {
+    is_stale: bool,
+}
+
+impl Staleness {
+    pub(super) fn check(&mut self, host: &Host, context: &mut Context) {
         // Every read has the mark, and this one costs the service least.
-        if let Ok(reading) = self.client().read(&GetWaiting::default(), LOOK_MAX) {
+        let Ok(reading) = host.client().read(&GetWaiting::default(), LOOK_MAX) else {
+            return;
+        };
+        let was_stale = std::mem::replace(&mut self.is_stale, reading.is_stale);
+        if !was_stale {
             warn(context, &reading);
+        } else if !reading.is_stale {
+            context.output.message("the node is up to date again");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `qctl config watch`: what stands at a key, and then each change of it.
 
 use super::host::Host;
+use super::reads::Staleness;
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{FAINT, Report};
@@ -9,10 +10,14 @@ use quorum::service::node::Seen;
 use quorum::service::requests::WatchConfig;
 use serde_json::{Value, json};
 use std::io::{self, Write};
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 /// A service that is gone is looked for again so often.
 const AGAIN: Duration = Duration::from_millis(500);
+
+/// After this long without a change, the watch checks that its node is not cut off.
+const QUIET: Duration = Duration::from_secs(2);
 
 /// `qctl config watch`.
 #[derive(clap::Args, Debug)]
@@ -36,7 +41,6 @@ impl Args {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut after = self.after.clone();
         let mut has_begun = false;
-        self.host.warn_if_stale(context);
         while !context.output.is_closed() {
             let ended = self.follow(context, &mut after, &mut has_begun)?;
             match ended {
@@ -64,16 +68,25 @@ impl Args {
             below: self.key.clone().unwrap_or_default(),
             after: after.clone(),
         };
-        let changes = match self.host.client().follow(&watch) {
+        let mut changes = match self.host.client().follow(&watch) {
             Ok(changes) => changes,
             Err(why) => return Ok(Err(why)),
         };
         *has_begun = true;
         context.output.progress("");
-        for change in changes {
-            let seen = match change {
-                Ok(seen) => seen,
-                Err(why) => return Ok(Err(why)),
+        let (sender, received) = sync_channel(0);
+        std::thread::spawn(move || changes.try_for_each(|change| sender.send(change).ok()));
+        let mut staleness = Staleness::default();
+        staleness.check(&self.host, context);
+        loop {
+            let seen = match received.recv_timeout(QUIET) {
+                Ok(Ok(seen)) => seen,
+                Ok(Err(why)) => return Ok(Err(why)),
+                Err(RecvTimeoutError::Disconnected) => break,
+                Err(RecvTimeoutError::Timeout) => {
+                    staleness.check(&self.host, context);
+                    continue;
+                }
             };
             *after = Some(seen.position.clone());
             context.output.event(&Line(seen))?;

@@ -3,6 +3,7 @@
 
 use crate::world::{Watch, World, until};
 use serde_json::{Value, json};
+use std::fs::{File, read_to_string};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -101,4 +102,23 @@ fn a_node_answers_prometheus() {
         let answer = until("an answer", || ask(request).filter(|it| !it.is_empty()));
         assert!(answer.starts_with("HTTP/1.1 200 "), "{request}: {answer}");
     }
+}
+
+#[test]
+fn a_running_watch_warns_while_its_node_has_no_lease() {
+    let mut world = World::cluster(&["a"]);
+    world.typed("a", "config set apps/n=1").done();
+    let path = world.file("watched");
+    let file = File::create(&path).unwrap();
+    let mut watch = world.for_people("a", "config watch apps");
+    let watch = watch.stdout(file.try_clone().unwrap()).stderr(file);
+    let mut watch = watch.spawn().unwrap();
+    let shows = |text| until(text, || read_to_string(&path).unwrap().find(text));
+    shows("apps/n=1");
+    let address = world.silence_disk();
+    shows("may be out of date");
+    world.bring_disk_back(&address);
+    shows("up to date again");
+    watch.kill().unwrap();
+    watch.wait().unwrap();
 }

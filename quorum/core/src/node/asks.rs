@@ -3,7 +3,7 @@
 use super::message::{Answer, Message, Request};
 use super::{Node, Now, Output};
 use crate::Instant;
-use crate::change::Change;
+use crate::change::{Change, Verb};
 use crate::database::Refusal;
 use crate::ids::{NodeNumber, Position};
 use crate::update::{self, Caller, Reply};
@@ -194,6 +194,14 @@ impl Node {
     /// Somebody asks this owner for a change.
     pub(super) fn submit(&mut self, now: Now, whom: Whom, request: &Request) {
         let change = Change::from_bytes(&request.change);
+        let is_read = !request.everywhere && change.as_ref().is_ok_and(is_read_barrier);
+        if is_read && let Some(position) = self.latest_position(now) {
+            let answer = Answer::Done {
+                position,
+                changed: false,
+            };
+            return self.tell(Some(whom), |ticket| Message::Answer { ticket, answer });
+        }
         let concerns_cluster = !change.as_ref().is_ok_and(Change::is_an_applications);
         let groups = change
             .as_ref()
@@ -232,6 +240,17 @@ impl Node {
         }
     }
 
+    /// The position of the last acknowledged change, if no other node can have acknowledged a later
+    /// one. After a hand-over the next owner does not wait for the end of this node's proof.
+    fn latest_position(&mut self, now: Now) -> Option<Position> {
+        self.term.filter(|term| !term.parks)?;
+        let ordering = self.local_copy.ordering()?;
+        let latest = ordering.latest(now.at)?;
+        // A proof on this disk says nothing about a disk to which the cluster is moving.
+        let stays = ordering.newest().views().cluster.disk == latest.views().cluster.disk;
+        stays.then(|| latest.position())
+    }
+
     pub(super) fn tell(&mut self, whom: Option<Whom>, message: impl FnOnce(u64) -> Message) {
         let Some(whom) = whom else {
             return;
@@ -259,6 +278,12 @@ impl Node {
             self.push(Output::Everywhere { ticket, position });
         }
     }
+}
+
+/// Whether this is the empty change with which a node asks for the latest position.
+fn is_read_barrier(change: &Change) -> bool {
+    let is_empty = matches!(&change.verb, Verb::SetConfig { entries } if entries.is_empty());
+    is_empty && change.only_at.is_none()
 }
 
 impl From<Reply> for Answer {

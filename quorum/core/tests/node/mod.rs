@@ -3,6 +3,7 @@
 
 mod backlog;
 mod levels;
+mod reads;
 mod world;
 
 use quorum_core::change::{NewResource, Setting, Verb};

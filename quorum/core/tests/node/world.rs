@@ -472,6 +472,16 @@ impl World {
 
     /// Requests a change on that node, and returns its ticket and its answer.
     pub(crate) fn ask(&mut self, on: NodeNumber, verb: Verb) -> (u64, Answer) {
+        self.send(on, verb, true)
+    }
+
+    /// Asks for the position that a linearizable read on that node must wait for.
+    pub(crate) fn ask_latest(&mut self, on: NodeNumber) -> Answer {
+        let entries = Vec::new();
+        self.send(on, Verb::SetConfig { entries }, false).1
+    }
+
+    fn send(&mut self, on: NodeNumber, verb: Verb, everywhere: bool) -> (u64, Answer) {
         self.serial += 1;
         let ticket = self.serial;
         let request = Request {
@@ -482,7 +492,7 @@ impl World {
             who: "anna@a".into(),
             reason: String::new(),
             change: Change::from(verb).to_bytes(),
-            everywhere: true,
+            everywhere,
         };
         self.with(on, |node, now| node.ask(now, ticket, request));
         self.until("an answer", |world| world.answers.contains_key(&ticket));

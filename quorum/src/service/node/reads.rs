@@ -3,9 +3,9 @@
 //! A read is answered from this node's replica, and marked as stale unless the node holds a lease
 //! that lets it act. A change counts as applied everywhere only when every such node has it.
 //!
-//! A read with `latest` first sends an empty change to the owner, as a barrier. The log orders it
-//! after every change that was acknowledged before, so the read is linearizable once the replica has
-//! the barrier. Owners of all versions accept an empty change.
+//! A read with `latest` first sends an empty change to the owner, as a barrier. The answer is a
+//! position that includes every change acknowledged before, so the read is linearizable once the
+//! replica is there. An owner with a valid proof writes nothing; an older version logs the barrier.
 
 use super::{Service, canvass};
 use crate::host::now;

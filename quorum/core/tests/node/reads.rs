@@ -1,0 +1,21 @@
+//! Linearizable reads.
+
+use super::world::World;
+use super::{A, B, C};
+use quorum_core::change::Verb;
+use quorum_core::node::Answer;
+use std::time::Duration;
+
+#[test]
+fn the_latest_position_is_that_of_the_last_change_and_reading_does_not_move_it() {
+    let mut world = World::of_three();
+    world.wait(Duration::from_secs(10));
+    let entries = vec![("apps/x".to_owned(), "1".into())];
+    let (_, Answer::Done { position, .. }) = world.ask(A, Verb::SetConfig { entries }) else {
+        panic!("the change was not made");
+    };
+    for node in [A, B, C] {
+        let changed = false;
+        assert_eq!(world.ask_latest(node), Answer::Done { position, changed });
+    }
+}
