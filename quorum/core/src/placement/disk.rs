@@ -20,7 +20,23 @@ impl Board<'_> {
     pub(super) fn disk_may_go(&self) -> Option<&str> {
         let busy = self.groups_on_it().any(|group| group.assignment.is_some());
         let busy = busy && self.stands(Guard::HandOverWaitsForStops);
-        self.hand_over().filter(|_| !busy)
+        self.hand_over().filter(|_| !busy && !self.is_draining())
+    }
+
+    /// Whether a group is down on its way from a paused owner to another node. A new owner may need
+    /// a lease before it places anything, so the group goes first. That does not apply if there are
+    /// groups on the disk, which are down until it has moved.
+    fn is_draining(&self) -> bool {
+        let owner = &self.seen.owner;
+        let is_in_transit = |group: &Group| {
+            let moves = group.back.as_ref() == Some(owner) && group.migration.is_none();
+            let is_stuck = group.held || group.failed.is_some();
+            let present = group.assignment.as_ref().filter(|_| moves && !is_stuck);
+            present.is_some_and(|one| one.released || !self.is_online(group, one))
+        };
+        self.views.nodes.get(owner).is_some_and(|node| node.paused)
+            && self.groups_on_it().next().is_none()
+            && self.views.groups.values().any(is_in_transit)
     }
 
     /// An order to hand it over is cleared away when it has been carried out, and when it cannot be.

@@ -397,6 +397,10 @@ impl Service {
             }
             _ => None,
         };
+        // The only remark on a drain is about the quorum, which may have returned meanwhile.
+        if matches!(goal, Some(Goal::Drained(node)) if self.votes().without(node).is_none()) {
+            waiting.remarks.clear();
+        }
         match waiting.whom {
             Whom::Person(reply, _) => match waiting.answer {
                 Some(Answer::Done { position, changed }) => match missed {
