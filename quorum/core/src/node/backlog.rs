@@ -4,10 +4,13 @@
 //! small MTU can stop only the changes. Such a member keeps its lease and its groups, but it would
 //! never learn of a new assignment. It therefore gets none.
 //!
+//! An idle cluster has no changes to miss. So when the owner loses a member that has groups, it
+//! greets the others, and a member that does not answer lags before those groups are assigned.
+//!
 //! A new owner extends no lease of a node that has not received its epoch. When that lease is over,
 //! the node's groups are frozen. It then counts as lost, so that they fail over.
 
-use super::{Node, Now};
+use super::{Message, Node, Now, Output};
 use crate::Instant;
 use crate::ids::{Life, NodeNumber, Position};
 use crate::membership::{Role, Seen};
@@ -40,7 +43,8 @@ impl Node {
             self.membership.lags(lags);
         } else {
             // A member reports a missing connection to another member as a gap.
-            let is_linked = is_linked || self.term.is_none();
+            let answers = is_linked && !self.unanswered.contains(&from);
+            let is_linked = answers || self.term.is_none();
             self.compare(now.at, (from, peer.life), peer.applied, own, is_linked);
         }
         let has_owner = matches!(role, Role::Owner { .. } | Role::Member { .. });
@@ -49,6 +53,19 @@ impl Node {
         }
         if !matches!(role, Role::Member { .. }) {
             self.backlogs.remove(&self.me);
+        }
+    }
+
+    /// Checks that the members which may get the groups of this lost node still receive messages.
+    /// Every version answers its owner's greeting with a report.
+    pub(super) fn probe_members(&mut self, lost: NodeNumber) {
+        let name = self.name_of(lost);
+        let has_groups = self.views().groups.values().any(|one| one.node() == name);
+        let members = self.membership.others().filter(|peer| peer.member);
+        let members: Vec<NodeNumber> = members.map(|peer| peer.node).collect();
+        if !members.is_empty() && has_groups {
+            self.unanswered.extend(&members);
+            self.push(Output::Message(members, Message::Greeting));
         }
     }
 

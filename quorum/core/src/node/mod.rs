@@ -130,6 +130,8 @@ pub struct Node {
     /// The level in the latest datagram of each other node.
     levels: BTreeMap<NodeNumber, Level>,
     backlogs: backlog::Backlogs,
+    /// The members that have sent no message since this node probed them.
+    unanswered: BTreeSet<NodeNumber>,
     /// This owner has been told where this node's copy stands, over the connection that lasts and in this epoch of its.
     reported_to: Option<(NodeNumber, Epoch)>,
     /// What the node knows of its term as the owner.
@@ -233,6 +235,7 @@ impl Node {
             links: BTreeSet::new(),
             levels: BTreeMap::new(),
             backlogs: backlog::Backlogs::new(),
+            unanswered: BTreeSet::new(),
             reported_to: None,
             term: None,
             claims_again: false,
@@ -302,6 +305,7 @@ impl Node {
 
     /// Another node's message has come.
     pub fn message(&mut self, now: Now, from: NodeNumber, message: Message) {
+        self.unanswered.remove(&from);
         match message {
             Message::Parcel(parcel) => self.parcel(now, from, parcel),
             Message::State(state) => self.states.take(now.at, from, state),
@@ -554,6 +558,9 @@ impl Node {
                 membership::Output::Event(event) => {
                     // Who is lost has an end, and the planner wakes when that is over.
                     self.plan_at = self.plan_at.min(now.at);
+                    if let membership::MembershipEvent::Lost { node } = event {
+                        self.probe_members(node);
+                    }
                     self.push(Output::Event(Event::Membership(event)));
                 }
             }

@@ -42,6 +42,7 @@ impl Node {
             states: self.states.clone(),
             links: self.links.clone(),
             levels: self.levels.clone(),
+            unanswered: self.unanswered.clone(),
             backlogs: self.backlogs.clone(),
             unsettled: self.unsettled.clone(),
             ..*self

@@ -84,3 +84,13 @@ fn a_paused_owner_does_not_hand_it_the_disk() {
     world.wait(Duration::from_secs(10));
     assert_eq!(world.owner(), Some(second));
 }
+
+#[test]
+fn a_failover_in_an_idle_cluster_passes_over_it_too() {
+    let (mut world, [owner, first, second]) = cluster();
+    world.blocked.insert(second);
+    world.kill(first);
+    world.until("web runs on the owner", |world| {
+        world.runs("web") == Some(owner)
+    });
+}

@@ -181,6 +181,7 @@ impl World {
         self.network.heal();
         self.plug_all_in();
         self.promises_alone.clear();
+        self.blocked.clear();
         self.network.chances = chances;
         self.relink_all_soon();
     }

@@ -75,6 +75,10 @@ impl World {
             if !link.up {
                 continue;
             }
+            if self.is_blocked(from, to.0) {
+                self.link_mut(from, to.0).broken = true;
+                continue;
+            }
             match self.network.stream(&mut self.rng, self.now, from, to.0) {
                 Some(at) => {
                     let after = at.saturating_since(self.now);
@@ -84,6 +88,10 @@ impl World {
                 None => self.link_mut(from, to.0).broken = true,
             }
         }
+    }
+
+    fn is_blocked(&self, one: u8, other: u8) -> bool {
+        self.blocked.contains(&one) || self.blocked.contains(&other)
     }
 
     pub(super) fn link(&self, one: u8, other: u8) -> Link {
@@ -117,7 +125,7 @@ impl World {
     pub(super) fn relink(&mut self, one: u8, other: u8) {
         let passes = self.network.passes(one, other) && self.network.passes(other, one);
         let there = |number: u8| self.hosts[&number].node.is_some();
-        let stands = passes && there(one) && there(other);
+        let stands = passes && !self.is_blocked(one, other) && there(one) && there(other);
         let link = self.link_mut(one, other);
         if link.up && (!stands || link.broken) {
             link.up = false;

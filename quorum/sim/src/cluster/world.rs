@@ -88,6 +88,8 @@ pub struct World {
     pub(super) unplugged: Unplugged,
     /// Of what the one sends to the other only promises arrive.
     pub(super) promises_alone: BTreeSet<(u8, u8)>,
+    /// The hosts whose port for changes is blocked.
+    pub(super) blocked: BTreeSet<u8>,
     pub(super) links: BTreeMap<(u8, u8), Link>,
     /// So many datagrams were sent, and so many messages.
     pub(super) datagrams: u64,
@@ -176,6 +178,7 @@ impl World {
             network: Network::new((ms(1) / 5, ms(1))),
             unplugged: Unplugged::new(),
             promises_alone: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             links: BTreeMap::new(),
             datagrams: 0,
             messages: 0,

@@ -38,6 +38,7 @@
 //! slow N M D       what N sends to M takes so much longer;   writes D   so does each write of the log
 //! reads D          a new holder needs so much longer to read a log
 //! drops N M        no heartbeat of N reaches M, but connections work
+//! blocks N         the connections of N deliver nothing, but heartbeats pass
 //! loss N           so many packets in a thousand are lost
 //! promises-alone N M    of what N sends to M only promises arrive, and what goes over the connection
 //! terms N COUNT    so many times the service of N ends and starts again, and takes the disk that it knows, without a network

@@ -139,9 +139,8 @@ impl Records {
         let crypto = tls::server(identity, &protocols, outlook.roster.clone(), invited);
         let crypto = crypto.map_err(CommsError::Key)?;
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
-        let transport = Arc::new(transport());
         server
-            .transport_config(transport.clone())
+            .transport_config(Arc::new(transport()))
             .migration(false)
             .max_incoming(host::HANDSHAKES_MAX);
         let (peers, changes) = watch::channel(Peers::new());
@@ -156,7 +155,7 @@ impl Records {
             let Ok(endpoints) = endpoints else { return };
             let office = Office {
                 identity,
-                transport,
+                transport: Arc::new(transport_between_members()),
                 own,
                 endpoints,
                 couriers: BTreeMap::new(),
@@ -237,6 +236,17 @@ fn transport() -> quinn::TransportConfig {
         .datagram_receive_buffer_size(None)
         .max_concurrent_bidi_streams(quinn::VarInt::from_u32(1))
         .max_concurrent_uni_streams(quinn::VarInt::from_u32(0));
+    transport
+}
+
+/// A member's connection ends after a short silence, and is then dialled on every network. A port
+/// can be blocked while heartbeats still pass, so nothing else would notice. QUIC uses the shorter
+/// idle time of the two ends, so a joining machine keeps the longer one.
+fn transport_between_members() -> quinn::TransportConfig {
+    let mut transport = transport();
+    transport
+        .keep_alive_interval(Some(Duration::from_secs(1)))
+        .max_idle_timeout(Some(quinn::VarInt::from_u32(3_000).into()));
     transport
 }
 

@@ -9,7 +9,7 @@ use quorum_core::ids::NodeNumber;
 use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 /// Says hello and these bytes to a node that has this key as a member; brings why the connection ended, and what the
@@ -85,10 +85,14 @@ fn a_length_beyond_the_bound_ends_the_connection_and_what_came_before_it_counts(
     }
 }
 
-#[test]
-fn a_redial_that_fails_is_repeated() {
+/// Connects two nodes through a firewall, which drops these packets while the flag is set. Returns
+/// the nodes, the first one's events from then on, and the flag.
+fn behind_firewall(
+    test: &str,
+    drops: fn(&[u8]) -> bool,
+) -> ([Records; 2], Receiver<RecordEvent>, Arc<AtomicBool>) {
     let start = |name: &str| {
-        let folder = format!("quorum-redial-{}-{name}", std::process::id());
+        let folder = format!("quorum-{test}-{}-{name}", std::process::id());
         let folder = std::env::temp_dir().join(folder);
         let identity = Arc::new(Identity::open_or_make(&folder).unwrap());
         std::fs::remove_dir_all(folder).unwrap();
@@ -112,7 +116,7 @@ fn a_redial_that_fails_is_repeated() {
         let mut packet = vec![0; 1 << 16];
         while let Ok((length, from)) = firewall.recv_from(&mut packet) {
             let to = if from == at_a { at_b } else { at_a };
-            if !closed.load(Ordering::Relaxed) {
+            if !drops(&packet) || !closed.load(Ordering::Relaxed) {
                 let _may_be_lost = firewall.send_to(&packet[..length], to);
             }
         }
@@ -128,12 +132,34 @@ fn a_redial_that_fails_is_repeated() {
     }
     let next = || seen.recv_timeout(Duration::from_secs(60)).unwrap();
     while !matches!(next(), RecordEvent::Up { .. }) {}
+    ([a, b], seen, is_closed)
+}
 
+#[test]
+fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
+    // Shorter than the idle time that the accepting end offers.
+    const OUTAGE: Duration = Duration::from_secs(18);
+    let (_nodes, seen, is_closed) = behind_firewall("idle", |_| true);
+    is_closed.store(true, Ordering::Relaxed);
+    assert!(matches!(
+        seen.recv_timeout(OUTAGE),
+        Ok(RecordEvent::Down { .. })
+    ));
+    is_closed.store(false, Ordering::Relaxed);
+    let next = seen.recv_timeout(Duration::from_secs(60));
+    assert!(matches!(next, Ok(RecordEvent::Up { .. })));
+}
+
+#[test]
+fn a_redial_that_fails_is_repeated() {
+    // Only handshakes have long headers, so the old connection stays open.
+    let ([a, _b], seen, is_closed) = behind_firewall("redial", |packet| packet[0] & 0x80 != 0);
+    let next = || seen.recv_timeout(Duration::from_secs(60)).unwrap();
     is_closed.store(true, Ordering::Relaxed);
     a.redial(NodeNumber(2));
     std::thread::sleep(DIAL_TIME + Duration::from_millis(500));
     is_closed.store(false, Ordering::Relaxed);
-    // Only a further dial ends the old connection, which works again by now.
+    // Only a further dial ends the old connection.
     assert!(matches!(next(), RecordEvent::Down { .. }));
     assert!(matches!(next(), RecordEvent::Up { .. }));
 }
