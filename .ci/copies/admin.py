@@ -50,7 +50,7 @@ class Lab(Protocol):
     def lose(self, *nodes: str) -> None: ...
     def bring(self, *nodes: str) -> None: ...
     def check(self) -> None: ...
-    def until(self, what: str, look: Callable[[], T | None]) -> T: ...
+    def until(self, what: str, look: Callable[[], T | None], pause: float = ...) -> T: ...
     def expect(self, is_true: object, what: str) -> None: ...
     def until_well(self) -> Status: ...
     def until_writes(self) -> None: ...
@@ -87,6 +87,10 @@ class Admin:
     def copy_on(self, node: str, seen_by: str | None = None) -> Status:
         copies: list[Status] = self.lab.status(seen_by).get("copies", [])
         return next((copy for copy in copies if copy["node"] == node), {})
+
+    def soon(self, what: str, look: Callable[[], T | None]) -> T:
+        """Waits for a state that passes quickly."""
+        return self.lab.until(what, look, 0.001)
 
     def until_said(self, node: str, text: str) -> None:
         self.lab.until(f"{node} to say {text}", lambda: text in json.dumps(self.copy_on(node)))
@@ -165,6 +169,13 @@ class Admin:
             self.config(node).write_text(self.config(node).read_text().replace(f"{line}\n", ""))
 
     @contextlib.contextmanager
+    def same_copy(self, node: str) -> Iterator[None]:
+        """The data on this node must not be copied anew meanwhile."""
+        before = self.path(node, "base").stat().st_ino
+        yield
+        self.lab.expect(self.path(node, "base").stat().st_ino == before, f"{node} was copied anew")
+
+    @contextlib.contextmanager
     def full_disk(self, node: str) -> Iterator[None]:
         filler = self.path(node).with_name("filler")
         subprocess.run(["dd", "if=/dev/zero", f"of={filler}", "bs=4M"], capture_output=True)
@@ -213,8 +224,9 @@ class Findings(Admin):
         self.group("restart")
         self.lab.ask("CREATE TABLE mistake ()")
         self.stop()
+        self.path(primary, "PG_VERSION").unlink()
+        self.until_said(primary, "empty or only partly filled")
         self.put_back(primary)
-        self.until_said(primary, "a backup has been put")
         self.restore(primary, kept)
         self.fail_over()
         self.lab.expect(
@@ -228,6 +240,7 @@ class Findings(Admin):
         self.lab.until_writes()
         self.stop()
         self.put_back(primary)
+        self.until_said(primary, "a backup has been put")
         self.by_hand(primary, "start")
         self.sql(primary, "SET synchronous_commit = off; SELECT pg_switch_wal(); CHECKPOINT")
         self.by_hand(primary, "stop")
@@ -357,6 +370,28 @@ class Findings(Admin):
         self.group("restart")
         return "max_connections was lowered and raised on the primary alone, and it failed over"
 
+    def lower_limit_on_standby(self, _: Status) -> str:
+        primary, standby = self.well()
+        with self.setting("max_connections = 70", primary), self.same_copy(standby):
+            self.lab.lose(standby)
+            self.lab.until_writes()
+            self.group("restart")
+            self.lab.bring(standby)
+            self.well()
+        self.group("restart")
+        return "a standby with a lower max_connections came back without a new copy"
+
+    def no_checkpoints_for_full_standby(self, _: Status) -> str:
+        _primary, standby = self.well()
+        last = "SELECT checkpoint_lsn FROM pg_control_checkpoint()"
+        with self.full_disk(standby):
+            self.write_segments(lambda: "is full" in json.dumps(self.copy_on(standby)))
+            self.lab.ask("CHECKPOINT")
+            before = self.lab.ask(last)
+            time.sleep(12)
+            self.lab.expect(self.lab.ask(last) == before, "the standby forces checkpoints")
+        return "a standby with a full disk forced no checkpoint on its primary"
+
     def typo(self, _: Status) -> str:
         primary, standby = self.well()
         with self.setting("work_mem = 64 MB", primary):
@@ -412,7 +447,9 @@ class Findings(Admin):
                 == "t"
             )
 
+        self.until_said(standby, "would lose the slot kept")
         self.lab.until("the slot on the standby", is_synced)
+        self.lab.until("no warning", lambda: "the slot" not in json.dumps(self.copy_on(standby)))
         self.well()
         self.group("move", standby)
         self.lab.until_writes()
@@ -514,9 +551,10 @@ class Findings(Admin):
             self.other_database,
             self.rolled_back_primary,
             self.full_primary,
-            self.full_standby,
+            self.no_checkpoints_for_full_standby,
             self.crash,
             self.unlogged,
+            self.lower_limit_on_standby,
             self.limits,
             self.typo,
             self.hanging_archive,

@@ -116,10 +116,11 @@ class Guest:
         words = f"""qemu-system-x86_64 -M pc,usb=off,smm=off,vmport=off,hpet=off -bios qboot.rom -accel tcg -m 384
             -nodefaults -no-user-config -display none -no-reboot -kernel {WORK}/vmlinux -initrd {WORK}/initrd
             -chardev file,id=console,path={self.files}.console,append=on -serial chardev:console -device virtio-serial-pci
+            -monitor unix:{self.files}.monitor,server=on,wait=off
             -netdev tap,id=lan,ifname=to-{self.name},script=no,downscript=no
             -device virtio-net-pci,netdev=lan,romfile=,mac=52:54:00:00:00:0{self.name}""".split()
         for disk in "root", "db", "other":
-            words += ["-drive", f"file={self.files}.{disk},format=raw,if=virtio"]
+            words += ["-drive", f"file={self.files}.{disk},format=raw,if=virtio,id={disk}"]
         for number, (_, theirs) in enumerate(ports, 1):
             words += ["-chardev", f"socket,id=p{number},fd={theirs.fileno()}", "-device", f"virtserialport,chardev=p{number},nr={number}"]
         words += ["-append", "console=ttyS0 loglevel=4 panic=-1 mitigations=off nokaslr no_timer_check cryptomgr.notests audit=0 "
@@ -158,6 +159,12 @@ class Guest:
         status, text = self.answer()
         expect(not check or status == 0, f"{line}, on {self.name}: {text}")
         return text
+
+    def extend_volume(self, megabytes):
+        with socket.socket(socket.AF_UNIX) as monitor:
+            monitor.connect(f"{self.files}.monitor")
+            monitor.sendall(f"block_resize db {megabytes}M\n".encode())
+            until("a larger volume", lambda: os.path.getsize(f"{self.files}.db") == megabytes << 20)
 
     def take_power(self):
         if self.process:

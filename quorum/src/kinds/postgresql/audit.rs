@@ -2,10 +2,12 @@
 //! what is wrong with those.
 
 use super::config::Config;
-use super::copy::DatabaseCopy;
+use super::copy::{DatabaseCopy, unsupported_layout};
 use super::links::QUERY_MAX;
 use super::server::{AUTO, Running};
-use crate::kinds::standby::{Facts, Sight, Site, Stand, files};
+use super::slots::FAILOVER;
+use super::{role, wal};
+use crate::kinds::standby::{Facts, Sight, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +47,8 @@ pub(super) struct Audit {
     faults: Vec<String>,
     warnings: Vec<String>,
     facts: Facts,
+    /// The files turn `synchronous_commit` off.
+    is_unawaited: bool,
 }
 
 impl DatabaseCopy {
@@ -119,8 +123,36 @@ impl DatabaseCopy {
         Ok((has_changed, wrong.err().map(|Trouble(why)| why)))
     }
 
+    /// Offers the primary's `ALTER SYSTEM` to the standbys. The offer outlasts the primary's stop,
+    /// so a change just before a move is not lost.
+    pub(super) fn offer_altered(&mut self, site: &Site, sight: &mut Sight) {
+        let is_elsewhere = site.holder.as_ref() != Some(&site.me.name);
+        self.altered
+            .take_if(|text| is_elsewhere || text.len() > ALTERED_MAX);
+        if let Some(altered) = &self.altered {
+            sight.facts.set("altered", altered.clone());
+        }
+    }
+
+    /// Gives a standby's data what the primary offers. Returns whether that has changed it.
+    pub(super) fn take_altered(&self, site: &Site) -> Result<bool, Trouble> {
+        let setup = self.setup(site);
+        let offered = site
+            .primary()
+            .and_then(|one| one.fact(&self.resource, "altered"));
+        match offered.filter(|offered| *offered != setup.altered()) {
+            Some(offered) => setup.write_altered(Some(offered), Some(&setup.waiting())),
+            None => Ok(false),
+        }
+    }
+
     /// Adds the findings of the last audit to a look, and audits again when that is due.
     pub(super) fn audit(&mut self, site: &Site, running: &Running, sight: &mut Sight) {
+        match self.take_altered(site) {
+            Ok(true) => drop(kill(running.pid, Signal::SIGHUP)),
+            Ok(false) => {}
+            Err(Trouble(why)) => sight.warnings.push(why),
+        }
         let is_recent =
             |(at, stand): (Instant, Stand)| at.elapsed() < AUDIT_EVERY && stand == sight.stand;
         if !self.audit.at.is_some_and(is_recent) {
@@ -155,18 +187,21 @@ impl DatabaseCopy {
         let setup = self.setup(site);
         let own = digests(&theirs, &setup.their_rules(&config).unwrap_or_default());
         if stand == Stand::Primary {
-            let altered = Some(setup.altered()).filter(|text| text.len() <= ALTERED_MAX);
-            if let Some(altered) = altered {
-                audit.facts.set("altered", altered);
-            }
             audit.facts.set("settings", own);
+            let sizes = self.known(Some(running))?.control.sizes;
+            let oldest = wal::beginning(&self.server.file("pg_wal"), sizes);
+            audit.facts.set("log_from", oldest.unwrap_or(0).to_string());
             has_changed |= self.keep_slots(site, running)?;
+            audit.facts.set(FAILOVER, self.failover_slots(running)?);
             self.examine_promise(running, &config, audit)?;
-        } else if let Some(primary) = site.primary() {
-            let altered = primary.fact(&self.resource, "altered");
-            if let Some(altered) = altered.filter(|altered| *altered != setup.altered()) {
-                has_changed |= setup.write_altered(Some(altered), Some(&setup.waiting()))?;
+            // The fault ends with a change of the files, which the server may not have read.
+            has_changed |= self.audit.is_unawaited && !audit.is_unawaited;
+            let folder = self.server.folder.clone();
+            if gate::has_run(&folder) {
+                self.with(running, |session, _| role::repair(session, &folder))?;
             }
+        } else if let Some(primary) = site.primary() {
+            audit.warnings.extend(self.lacking_slots(site, running)?);
             has_changed |= self.use_slot(site)?;
             let names = primary.fact(&self.resource, "settings");
             let names = names.map(|theirs| differences(&own, theirs));
@@ -181,6 +216,11 @@ impl DatabaseCopy {
             let _has_ended = kill(running.pid, Signal::SIGHUP);
         }
         self.examine_ignored(site, &config, audit);
+        if let Some(why) = unsupported_layout(&self.server)? {
+            audit.warnings.push(format!(
+                "a database {why} is not supported: move those files into the data directory"
+            ));
+        }
         let pending = self.ask(running, PENDING)?.join(", ");
         if !pending.is_empty() {
             let group = &site.group;
@@ -241,6 +281,7 @@ impl DatabaseCopy {
         };
         let off = ["off", "false", "no", "0", "local"];
         let unawaited = is_one_of("synchronous_commit", &off);
+        audit.is_unawaited = unawaited.is_some();
         audit
             .faults
             .extend(unawaited.map(|line| format!("with {line}, a failover loses commits")));

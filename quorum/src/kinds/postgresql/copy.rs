@@ -36,6 +36,7 @@ pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn 
         known: None,
         following: Following::default(),
         audit: Audit::default(),
+        altered: None,
     }))
 }
 
@@ -53,11 +54,8 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
         return Err(refill::no_database(&settings.data));
     }
     let refused = |why: &str| Err(Trouble(format!("a database {why} cannot be replicated")));
-    if !refill::entries(&server.file("pg_tblspc"))?.is_empty() {
-        return refused("with tablespaces");
-    }
-    if server.file("pg_wal").is_symlink() {
-        return refused("whose pg_wal is a link");
+    if let Some(why) = unsupported_layout(&server)? {
+        return refused(why);
     }
     if server
         .config()
@@ -70,6 +68,15 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
         holds: Some(format!("the database {}", Control::read(&server)?.identity)),
         ..Survey::default()
     })
+}
+
+/// What the data has outside its directory, in words that follow "a database".
+pub(super) fn unsupported_layout(server: &Server) -> Result<Option<&'static str>, Trouble> {
+    if !refill::entries(&server.file("pg_tblspc"))?.is_empty() {
+        return Ok(Some("with tablespaces"));
+    }
+    let is_linked = server.file("pg_wal").is_symlink();
+    Ok(is_linked.then_some("whose pg_wal is a link"))
 }
 
 fn stranger(server: &Server, running: &Running) -> Trouble {
@@ -100,6 +107,8 @@ pub(super) struct DatabaseCopy {
     known: Option<Known>,
     pub(super) following: Following,
     pub(super) audit: Audit,
+    /// What `ALTER SYSTEM` had set at the last look at this node's primary.
+    pub(super) altered: Option<String>,
 }
 
 impl DatabaseCopy {
@@ -191,6 +200,7 @@ impl DatabaseCopy {
 
     fn look_at_data(&mut self, site: &Site) -> Sight {
         self.session = None;
+        self.server.end_displaced_standby();
         self.notice_end();
         if self.partial.exists() && self.refill().is_replaced() {
             let _is_tried_again = self.refill().forget_mixture();
@@ -256,6 +266,7 @@ impl Standby for DatabaseCopy {
             Some(running) => return Err(stranger(&self.server, &running)),
         };
         self.hand_over_log(site, &mut sight);
+        self.offer_altered(site, &mut sight);
         Ok(sight)
     }
 

@@ -263,6 +263,7 @@ impl DatabaseCopy {
     ) -> Result<String, Trouble> {
         let mut command = self.server.command("psql")?;
         command.args(["-XAtqw", "-d", to, "-c", sql]);
+        command.env("PGOPTIONS", "-c statement_timeout=0");
         let answer = tool::run(&mut command, &mut |_| progress("asks the primary", None))?;
         Ok(answer.trim().to_owned())
     }
@@ -327,9 +328,13 @@ impl DatabaseCopy {
         }
         if is_whole && own.is_some() {
             self.retire_as_primary(source)?;
+            self.take_altered(site)?;
         }
         let tries = self.following.tries_in_vain;
-        let own = own.filter(|own| !source.anew && !is_other(own));
+        // Data that ends before the primary's log begins can only be copied anew.
+        let log_from = source.peer.fact(&self.resource, "log_from");
+        let log_from = log_from.and_then(|text| text.parse().ok()).unwrap_or(0);
+        let own = own.filter(|own| !source.anew && !is_other(own) && own.position >= log_from);
         // Data from before starts had names is compared by timelines.
         let has_names = |theirs: &&Lineage| {
             let is_named = |own: &Lineage| own.starts != [(Lineage::FIRST, 0)];
@@ -366,7 +371,9 @@ impl DatabaseCopy {
             self.configure_standby(site, source, None)?;
             self.refill().share_lost_and_found();
             if self.refill().rewind(&to, shared, progress).is_ok() {
-                return Ok(());
+                return self
+                    .refill()
+                    .drop_log_after(timeline.parse().unwrap_or(u32::MAX));
             }
         }
         self.copy_anew(&to, source, progress)
@@ -415,6 +422,7 @@ impl DatabaseCopy {
             None => history::forget(&self.server)?,
         }
         files::forget(&self.notes.join(UNOPENED))?;
+        self.take_altered(site)?;
         // A new start of the primary is the time at which a standby takes up changed settings.
         let is_as_born = |one: &Running| {
             self.birth(one)

@@ -34,6 +34,8 @@ pub(super) struct Control {
     known: Point,
     /// That is the start of the last checkpoint's record.
     is_checkpoint: bool,
+    /// The data was changed outside the cluster without a full log, as by `pg_resetwal`.
+    has_unlogged_changes: bool,
     /// The name, the primary's value and the default of each limit.
     pub(super) limits: Vec<(&'static str, u64, u64)>,
 }
@@ -78,6 +80,8 @@ impl Control {
             },
             redo: wal::position(field("Latest checkpoint's REDO location")?)?,
             is_checkpoint: checkpoint >= replayed,
+            has_unlogged_changes: field("wal_level setting")? == "minimal"
+                && field("wal_log_hints setting")? == "off",
             known: Point { position, timeline },
             limits: LIMITS.into_iter().map(limit).collect::<Option<_>>()?,
         })
@@ -108,7 +112,7 @@ impl Control {
         let listed = read(server).filter(|(_, listed)| listed.identity == self.identity);
         let (timeline, starts) = listed.map_or((0, Vec::new()), |(at, one)| (at, one.starts));
         let mut lineage = Lineage::new(self.identity, starts, end.position);
-        if is_recovered_by_hand(server) {
+        if self.has_unlogged_changes || is_recovered_by_hand(server) {
             // It has written on under the name of a start that went elsewhere.
             lineage.starts = vec![(Lineage::UNKNOWN, 0)];
         } else if timeline != 0 && end.timeline > timeline {

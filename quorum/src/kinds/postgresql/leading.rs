@@ -129,6 +129,7 @@ impl DatabaseCopy {
         if is_closed && !gate::has_run(&self.server.folder) {
             return Ok(sight);
         }
+        self.altered = Some(self.setup(site).altered());
         if !running.is_ready {
             return Err(Trouble("PostgreSQL is starting or stopping".into()));
         }

@@ -8,6 +8,7 @@
 //! | `wal`, `history` | how far a data directory reaches, and through which starts it has come |
 //! | `primary` | the worker: it starts or promotes the server, checks it and stops it |
 //! | `copy` | the standby part, which `leading` and `following` complete for the two roles |
+//! | `role` | the database role of the standbys |
 //! | `links` | which standbys have every commit |
 //! | `refill` | making a data directory fit to follow: rewinding it, or copying it anew |
 //! | `audit` | what is wrong with the configuration, and what stands in for a broken file |
@@ -32,6 +33,7 @@ mod leading;
 mod links;
 mod primary;
 mod refill;
+mod role;
 mod server;
 mod session;
 mod settings;

@@ -1,7 +1,8 @@
 //! The worker of a replicated database.
 
 use super::history::{self, Control};
-use super::server::{Process, Purpose, ROLE, Running, Server};
+use super::role;
+use super::server::{Process, Purpose, Running, Server};
 use super::session::Session;
 use super::settings::Settings;
 use crate::keeper::{Cgroup, below, children};
@@ -87,21 +88,7 @@ impl Primary {
     fn admit_standbys(&self, session: &mut Session) -> Outcome {
         let key = gate::key(folder(&self.place)?, &self.place.assignment);
         let key = key.ok_or_else(|| Trouble("the password of its standbys is missing".into()))?;
-        let sql = format!(
-            "SET log_statement = none; SET log_min_error_statement = panic;
-             SET log_min_duration_statement = -1; SET password_encryption = 'scram-sha-256';
-             SELECT 'CREATE ROLE {ROLE}' WHERE to_regrole('{ROLE}') IS NULL \\gexec
-             BEGIN;
-             ALTER ROLE {ROLE} LOGIN REPLICATION PASSWORD '{key}';
-             GRANT pg_checkpoint TO {ROLE};
-             SELECT 'GRANT pg_use_reserved_connections TO {ROLE}'
-                 WHERE to_regrole('pg_use_reserved_connections') IS NOT NULL \\gexec
-             GRANT CONNECT ON DATABASE postgres TO {ROLE};
-             GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
-                 pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {ROLE};
-             COMMIT;"
-        );
-        session.ask(&sql, QUERY_MAX).map(drop)
+        role::grant(session, folder(&self.place)?, &key, QUERY_MAX)
     }
 
     /// Has the resource checked at once when this process ends.

@@ -212,6 +212,8 @@ impl Refill<'_> {
         }
         let rewind = |progress: &mut Progress<'_>, more: &str| {
             let mut command = self.server.command("pg_rewind")?;
+            // The primary would take seconds to compile the query that lists its files.
+            command.env("PGOPTIONS", "-c jit=off -c idle_session_timeout=0");
             command.args([
                 "--no-ensure-shutdown",
                 more,
@@ -239,6 +241,22 @@ impl Refill<'_> {
         files::keep(self.partial, "")?;
         rewind(progress, "--progress")?;
         self.restore_own_files()
+    }
+
+    /// Removes the segments of later timelines than this. `pg_rewind` keeps those that it has read,
+    /// and they would pass for the log of the next promotion.
+    pub(super) fn drop_log_after(&self, timeline: u32) -> Outcome {
+        let sizes = Control::read(self.server)?.sizes;
+        for file in entries(&self.server.file("pg_wal"))? {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            if sizes
+                .segment_named(&name)
+                .is_some_and(|(own, _)| own > timeline)
+            {
+                self.server.as_user(|| files::forget(&file))?;
+            }
+        }
+        Ok(())
     }
 
     /// Replays the whole local log, because `pg_rewind` looks only as far as that. Its own crash

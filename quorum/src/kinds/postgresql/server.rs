@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 pub(super) const ROLE: &str = "qctl_replication";
 /// The file of `ALTER SYSTEM`.
 pub(super) const AUTO: &str = "postgresql.auto.conf";
+/// A postmaster that outlives its children by this long hangs.
+const QUITS_WITHIN: Duration = Duration::from_secs(2);
 const KILLED_WITHIN: Duration = Duration::from_secs(10);
 /// In a stop, senders to other clients than the standbys are ended after this time.
 const CLIENTS_WITHIN: Duration = Duration::from_millis(200);
@@ -263,6 +265,11 @@ impl Server {
         }
         // A server that recovers by itself would open without a record, and never fail over.
         command.args(["--wal_log_hints=on", "--restart_after_crash=off"]);
+        // After a reboot another process of this user can have the number in the old lock file. The
+        // server ignores the process that this variable names.
+        let lock = self.read(&self.file("postmaster.pid")).unwrap_or_default();
+        let stale = lock.lines().next().and_then(|pid| pid.parse::<u32>().ok());
+        command.envs(stale.map(|pid| ("PG_GRANDPARENT_PID", pid.to_string())));
         files::remove(&self.file("promote"))?;
         match purpose {
             Purpose::Primary => files::forget(&self.file("standby.signal"))?,
@@ -299,6 +306,20 @@ impl Server {
             self.keep(&self.file("standby.signal"), "")?;
         }
         files::forget(&self.file("recovery.signal"))
+    }
+
+    /// Ends a standby that the data directory no longer leads to, because somebody has moved or
+    /// emptied the directory. It would go on confirming commits.
+    pub(super) fn end_displaced_standby(&self) {
+        let noted = files::read(&self.folder.join(Purpose::STANDBY));
+        let Some(pid) = noted.and_then(|pid| pid.parse().ok()).map(Pid::from_raw) else {
+            return;
+        };
+        let options = of_process(pid, "cmdline");
+        let own = format!("--config_file={}/", self.folder.display());
+        if options.contains(&own) && self.running().is_none_or(|one| one.pid != pid) {
+            let _has_ended = kill(pid, Signal::SIGQUIT);
+        }
     }
 
     /// Stops the server that is noted in this file.
@@ -341,6 +362,9 @@ impl Server {
         }
         let began = Instant::now();
         while runs() {
+            if began.elapsed() > QUITS_WITHIN {
+                let _has_ended = kill(running.pid, Signal::SIGKILL);
+            }
             if began.elapsed() > KILLED_WITHIN {
                 return Err(Trouble(format!("process {} does not end", running.pid)));
             }

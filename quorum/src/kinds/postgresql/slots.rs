@@ -11,8 +11,41 @@ use std::collections::BTreeSet;
 
 const SLOTS: &str = "SELECT slot_name, active, to_jsonb(slots) ->> 'failover' \
     FROM pg_replication_slots AS slots WHERE NOT temporary;";
+/// The fact with the names of a primary's failover slots.
+pub(super) const FAILOVER: &str = "failover_slots";
 
 impl DatabaseCopy {
+    /// The names of the failover slots that would outlast a promotion, with spaces between them.
+    pub(super) fn failover_slots(&mut self, running: &Running) -> Result<String, Trouble> {
+        let rows = self.ask(running, SLOTS)?;
+        let names = rows
+            .iter()
+            .filter_map(|row| row.strip_suffix("|true")?.split('|').next());
+        Ok(Vec::from_iter(names).join(" "))
+    }
+
+    /// A warning for each failover slot of the primary that this standby has no copy of.
+    pub(super) fn lacking_slots(
+        &mut self,
+        site: &Site,
+        running: &Running,
+    ) -> Result<Vec<String>, Trouble> {
+        let theirs = site
+            .primary()
+            .and_then(|one| one.fact(&self.resource, FAILOVER));
+        let Some(theirs) = theirs.filter(|names| site.is_confirmed && !names.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        let own = self.failover_slots(running)?;
+        let lacking = theirs
+            .split(' ')
+            .filter(|name| !own.split(' ').any(|one| one == *name));
+        let warning = |name| {
+            format!("a move here would lose the slot {name}, until its client has read further")
+        };
+        Ok(lacking.map(warning).collect())
+    }
+
     /// Gives the awaited standbys of a primary their slots. Has that changed which have one?
     pub(super) fn keep_slots(&mut self, site: &Site, running: &Running) -> Result<bool, Trouble> {
         let rows = self.ask(running, SLOTS)?;

@@ -104,6 +104,13 @@ pub(super) fn end(
     end
 }
 
+/// The first position of the oldest segment in this folder.
+pub(super) fn beginning(folder: &Path, sizes: Sizes) -> Option<u64> {
+    let entries = std::fs::read_dir(folder).ok()?.flatten();
+    let named = entries.filter_map(|one| sizes.segment_named(&one.file_name().to_string_lossy()));
+    named.map(|(_, position)| position).min()
+}
+
 struct Record {
     start: u64,
     end: u64,

@@ -266,6 +266,7 @@ impl Service {
             }
             self.carry_out();
             self.mind_copies();
+            self.judge_deferred_changes();
             self.answer_people();
             self.finish_reads();
             self.finish_surveys();

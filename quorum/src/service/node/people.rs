@@ -208,6 +208,11 @@ impl Service {
     }
 
     fn change(&mut self, ask: Ask) {
+        self.change_since(ask, now());
+    }
+
+    /// Judges a change that arrived at this time.
+    pub(super) fn change_since(&mut self, ask: Ask, since: Instant) {
         if self.node.has_left() {
             return ask.reply.fail(self.left());
         }
@@ -216,6 +221,9 @@ impl Service {
         }
         let checked_here = (self.change_of_access(&ask)).or_else(|| self.change_of_level(&ask));
         match checked_here.map_or_else(|| change(&ask), |verb| Ok((verb?, None))) {
+            Ok((verb, _)) if self.needs_newer_report(&verb, since) => {
+                self.copies.deferred.push((ask, since));
+            }
             Ok((verb, goal)) => match self
                 .may_use_copy(&verb)
                 .and_then(|()| self.wanted_by(&verb))

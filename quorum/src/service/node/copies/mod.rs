@@ -24,6 +24,7 @@ use super::{Letter, Places, Service, clock, telling};
 use crate::host::now;
 use crate::kinds::Place;
 use crate::kinds::standby::{Peer, Site};
+use crate::service::admin::Ask;
 use quorum_core::copies::{Duty, Others, Proposal};
 use quorum_core::ids::{Life, NodeNumber, Position};
 use quorum_core::level::Level;
@@ -75,6 +76,8 @@ pub(super) struct Replication {
     kept: BTreeMap<String, Kept>,
     /// What each node has reported last, this one included. A node that is here knows of copies.
     reports: BTreeMap<NodeNumber, Reports>,
+    /// Changes that wait for a newer report, with the times at which they arrived.
+    pub(super) deferred: Vec<(Ask, Instant)>,
     next_ticket: u64,
     minded: (Position, Instant),
     reported_at: Instant,
@@ -91,6 +94,7 @@ impl Replication {
             replicated: BTreeSet::new(),
             kept: BTreeMap::new(),
             reports: BTreeMap::new(),
+            deferred: Vec::new(),
             next_ticket: FIRST_TICKET,
             minded: (Position::START, Instant::ZERO),
             reported_at: Instant::ZERO,

@@ -4,10 +4,14 @@ use super::super::Service;
 use super::super::prospects::{Prospect, ProspectSeen};
 use crate::kinds::standby::Survey;
 use crate::service::admin::Problem;
+use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
 use quorum_core::views::Resource;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+/// A node reports a change of its copy within this time.
+const REPORTED_WITHIN: Duration = Duration::from_secs(3);
 const SILENCE: &str = "not every node has checked the place of its copy in time";
 
 impl Service {
@@ -43,6 +47,18 @@ impl Service {
                 Err(Problem::new(code::REFUSED, what, next))
             }
             None => Ok(()),
+        }
+    }
+
+    /// Whether only a report stands against this change that may be older than the change. A script
+    /// asks for a restore as soon as it has put the backup in place.
+    pub(in crate::service::node) fn needs_newer_report(&self, verb: &Verb, since: Instant) -> bool {
+        self.may_use_copy(verb).is_err() && crate::host::now() < since + REPORTED_WITHIN
+    }
+
+    pub(in crate::service::node) fn judge_deferred_changes(&mut self) {
+        for (ask, since) in std::mem::take(&mut self.copies.deferred) {
+            self.change_since(ask, since);
         }
     }
 

@@ -202,6 +202,8 @@ struct Replica {
     pause: Duration,
     /// Since when something has been wrong.
     trouble: Option<Instant>,
+    /// When this node was last without a lease, so that its groups were frozen.
+    frozen_at: Option<Instant>,
     /// The last action.
     last: Option<Action>,
     /// The duty when it last changed, and since when its assignment and its record have been so.
@@ -221,6 +223,7 @@ impl Replica {
             rests: None,
             pause: PAUSE_MIN,
             trouble: None,
+            frozen_at: None,
             last: None,
             known: (Duty::default(), Instant::now(), Instant::now()),
             lags_at: None,
@@ -346,6 +349,9 @@ impl Replica {
 
     /// Notes the times of changes, and has the data read anew for a question or another start.
     fn take_note(&mut self, charge: &Charge) -> Outcome {
+        if !charge.duty.is_fresh {
+            self.frozen_at = Some(Instant::now());
+        }
         let (known, assigned_at, recorded_at) = &mut self.known;
         let starts = |duty: &Duty| {
             let marks = duty.record.iter().flat_map(|one| one.marks.values());
@@ -412,7 +418,13 @@ impl Replica {
                         .trouble
                         .is_some_and(|since| since.elapsed() >= TROUBLE_AFTER)
                     {
-                        part.refuse(&why.0)?;
+                        // A frozen server cannot answer, and that is no reason to fail its start.
+                        if self
+                            .frozen_at
+                            .is_none_or(|at| at.elapsed() >= 2 * TROUBLE_AFTER)
+                        {
+                            part.refuse(&why.0)?;
+                        }
                         let answers = &mut self.post.report.answers;
                         *answers = question.map(|to| (to, BTreeMap::new())).or(answers.take());
                     }
