@@ -10,6 +10,9 @@
 //!
 //! Only an operator who accepts a loss makes acknowledged writes disappear.
 
+#[cfg(test)]
+#[cfg(feature = "script")]
+mod connected;
 mod copy;
 mod owner;
 mod random;

@@ -193,7 +193,7 @@ impl World {
         }
     }
 
-    fn duty(&self, name: &str) -> Option<Duty> {
+    pub(super) fn duty(&self, name: &str) -> Option<Duty> {
         let node = &self.nodes[name];
         let views = node.database.views();
         let group = views.groups.get(GROUP)?;

@@ -1,0 +1,60 @@
+//! Moves of a mirror, whose two copies stay connected while neither is primary.
+
+use super::owner::GROUP;
+use super::world::{Shape, World};
+use crate::typed::{Words, verb};
+use quorum_core::copies::{Action, Data, Inspection, Link, Look, Role, Steward};
+
+/// The group has been given to b, whose copy looks like this. Returns the set that b has recorded,
+/// and what that entry allows.
+fn start_on_b(role: Role, link: Option<Link>) -> (Vec<String>, Vec<Action>) {
+    let mut world = World::new(Shape {
+        copies: 2,
+        resources: 1,
+        ships_log: false,
+        writes_wait: true,
+    });
+    world.settle();
+    let words = Words {
+        plain: ["group", "move", GROUP, "b"].map(String::from).into(),
+        options: Vec::new(),
+        settings: Vec::new(),
+    };
+    world.command(verb(&words).unwrap()).unwrap();
+    world.flush();
+    world.read("a");
+    world.plan();
+    world.flush();
+    world.read("b");
+    let links = link
+        .map(|link| ("a".to_owned(), link))
+        .into_iter()
+        .collect();
+    let look = Look {
+        data: Data::Whole,
+        role,
+        wants_promotion: true,
+        links,
+    };
+    let mut steward = Steward::default();
+    let action = steward.decide(&world.duty("b").unwrap(), &[Inspection::new("data0", look)]);
+    let Some(Action::Record(proposal)) = action else {
+        panic!("b does not ask for an entry: {action:?}");
+    };
+    let allowed = steward.recorded(&proposal.question, Some(world.owner.durable.position()));
+    (proposal.question.current, allowed)
+}
+
+#[test]
+fn a_planned_move_keeps_both_copies_current() {
+    let (current, allowed) = start_on_b(Role::Follows(None), Some(Link::Current));
+    assert_eq!(current, ["a", "b"]);
+    assert_eq!(allowed, [Action::Promote(0, ["a".to_owned()].into())]);
+}
+
+#[test]
+fn a_link_that_fails_during_a_move_costs_a_record() {
+    let (current, allowed) = start_on_b(Role::Apart, None);
+    assert_eq!(current, ["b"]);
+    assert_eq!(allowed, [Action::Promote(0, [].into())]);
+}
