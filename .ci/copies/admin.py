@@ -10,6 +10,7 @@ import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -21,6 +22,15 @@ Status = dict[str, Any]
 Round = Callable[[Status], str]
 ARCHIVE = Path("/run/archive")
 ARCHIVE_COMMAND = f"test ! -e {ARCHIVE}/away || sleep 600; cp %p {ARCHIVE}/%f"
+
+
+def send(pid: int, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, number)
+
+
+def children(pid: int) -> list[int]:
+    return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
 
 
 class Client(Protocol):
@@ -46,7 +56,6 @@ class Lab(Protocol):
     def roles(self, status: Status) -> tuple[str, list[str]]: ...
     def ask(self, sql: str) -> list[str]: ...
     def connect(self, user: str) -> Client: ...
-    def freeze(self, machine: str, is_frozen: bool) -> None: ...
     def lose(self, *nodes: str) -> None: ...
     def bring(self, *nodes: str) -> None: ...
     def check(self) -> None: ...
@@ -69,6 +78,9 @@ class Admin:
 
     def config(self, node: str, name: str = "postgresql.conf") -> Path:
         return Path(self.lab.outside(node, self.lab.config), name)
+
+    def postmaster(self, node: str) -> int:
+        return int(self.path(node, "postmaster.pid").read_text().split("\n")[0])
 
     def tool(self, node: str, program: str, *words: str, check: bool = True) -> str:
         return self.lab.as_postgres(node, f"{self.lab.programs}/{program}", *words, check=check)
@@ -142,9 +154,14 @@ class Admin:
     def snapshot(self, node: str) -> None:
         """Copies the data as a snapshot of its volume would."""
         shutil.rmtree(f"{self.path(node)}.saved", ignore_errors=True)
-        self.lab.freeze(node, True)
+        # Only the server stands still. A silent node would lose its role meanwhile.
+        server = self.postmaster(node)
+        send(server, signal.SIGSTOP)
+        for pid in children(server):
+            send(pid, signal.SIGSTOP)
         subprocess.run(["cp", "-a", self.path(node), f"{self.path(node)}.saved"], check=True)
-        self.lab.freeze(node, False)
+        for pid in [*children(server), server]:
+            send(pid, signal.SIGCONT)
         Path(f"{self.path(node)}.saved/postmaster.pid").unlink(missing_ok=True)
 
     def put_back(self, node: str) -> None:

@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -10,14 +9,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from admin import ARCHIVE, Findings, Round, Status
+from admin import ARCHIVE, Findings, Round, Status, children, send
 
 STARTUP = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
-
-
-def send(pid: int, number: signal.Signals) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, number)
 
 
 def title(pid: int) -> str:
@@ -25,9 +19,6 @@ def title(pid: int) -> str:
 
 
 class Upkeep(Findings):
-    def postmaster(self, node: str) -> int:
-        return int(self.path(node, "postmaster.pid").read_text().split("\n")[0])
-
     @contextlib.contextmanager
     def altered(self, **settings: str) -> Iterator[None]:
         """These settings of ALTER SYSTEM are in force meanwhile."""
@@ -285,9 +276,8 @@ class Upkeep(Findings):
 
         def recovering() -> int | None:
             with contextlib.suppress(OSError, ValueError):
-                server = self.postmaster(standby)
-                children = Path(f"/proc/{server}/task/{server}/children").read_text().split()
-                return next((pid for pid in map(int, children) if "recovering" in title(pid)), None)
+                processes = children(self.postmaster(standby))
+                return next((pid for pid in processes if "recovering" in title(pid)), None)
             return None
 
         def replay_segment(pid: int) -> None:
