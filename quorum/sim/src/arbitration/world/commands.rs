@@ -286,7 +286,7 @@ impl World {
         let node = &self.nodes[index];
         let stopped = node.belief == Belief::Nothing && (node.stood || effect.stood);
         if stopped && effect.late && self.opened_by_operator {
-            self.reserved_late(effect.nexus);
+            self.retaken_late(effect.nexus);
         }
     }
 

@@ -507,6 +507,17 @@ impl World {
         }
     }
 
+    /// Persistent mode: the late RESERVE of a retake has closed an open disk. It admits the pending
+    /// writes of every path that the retake registered, not only those of the holder.
+    pub(super) fn retaken_late(&mut self, holder: Nexus) {
+        let key = self.disk.key_of(holder);
+        for (token, write) in &self.writes.out {
+            if write.nexus == holder || key.is_some() && self.disk.key_of(write.nexus) == key {
+                self.checkers.deposed_writes.excuse(*token);
+            }
+        }
+    }
+
     /// Without APTPL: what is under way at a power loss may be let in by a registration afterwards.
     pub(super) fn excuse_writes(&mut self) {
         for token in self.writes.out.keys() {
