@@ -74,6 +74,14 @@ const MENDED: &[(u64, &str)] = &[
         117_641_908_429_977,
         "the checker forgot that the sender of a late RESERVE had stood still, once it contended again",
     ),
+    (
+        192_716_323_912_945,
+        "the checker applied a retake's late RESERVE to only one of the sender's two paths",
+    ),
+    (
+        229_563_181_860_476,
+        "a node that lost twice forgot its unanswered unregister, which then removed it as the owner",
+    ),
 ];
 
 #[test]

@@ -86,8 +86,6 @@ pub(super) struct Leaving {
     term: Option<Tenure>,
     /// Every key that may be ours.
     keys: Vec<Key>,
-    /// An unregister came to no known end: it may still take effect, and take a term away.
-    unsettled: bool,
     released: Vec<PathId>,
     moved: bool,
     /// Paths that are through with it, whatever came of it.
@@ -126,7 +124,6 @@ impl Persistent {
             after,
             term,
             keys,
-            unsettled: false,
             released: Vec::new(),
             moved: false,
             unregistered: Vec::new(),
@@ -190,7 +187,7 @@ impl Persistent {
         let Some(key) = held.key else {
             return;
         };
-        let won = leaving.after.is_lost_race() && self.key == Some(key) && !leaving.unsettled;
+        let won = leaving.after.is_lost_race() && self.key == Some(key) && !self.key_may_vanish;
         let earned = self.has_earned(key);
         let Phase::Leaving(leaving) = &mut self.phase else {
             return;
@@ -285,7 +282,7 @@ impl Persistent {
         };
         let again = matches!(answer, Answer::Conflict { .. } | Answer::Attention(_));
         if self.dispatch.stands(Guard::UnsettledLeaveIsNoWin) {
-            leaving.unsettled |= matches!(answer, Answer::OutcomeUnknown(_));
+            self.key_may_vanish |= matches!(answer, Answer::OutcomeUnknown(_));
         }
         if matches!(verb, Verb::Register { .. }) && !again {
             leaving.unregistered.push(path);

@@ -76,6 +76,9 @@ pub(crate) struct Persistent {
     key: Option<Key>,
     /// On how many paths.
     key_sent: u32,
+    /// An unregister has gone unanswered since `key` was chosen. It can still take effect at any
+    /// time, so no term may begin under that key.
+    key_may_vanish: bool,
     capabilities: Capabilities,
     /// The type that this node takes and holds with.
     kind: ReservationType,
@@ -143,6 +146,7 @@ impl Persistent {
             dispatch: Dispatch::new(config),
             key: None,
             key_sent: 0,
+            key_may_vanish: false,
             capabilities: Capabilities::default(),
             kind: ReservationType::WriteExclusive,
             seen: None,

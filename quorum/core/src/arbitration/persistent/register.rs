@@ -117,6 +117,7 @@ impl Persistent {
         }
         self.key = Some(key);
         self.key_sent = 0;
+        self.key_may_vanish = false;
         if let Phase::Registering(registering) = &mut self.phase {
             registering.key = Some(key);
             registering.todo = todo;
