@@ -38,6 +38,8 @@ pub(super) struct Succession {
     /// It has waited in vain, and said so.
     pub(super) suspected: bool,
     pub(super) contending: bool,
+    /// The end of the last turn that this node was given, not counting first turns.
+    turn_ends: Heed,
     /// It has a key on the disk, and takes nothing yet.
     in_line: bool,
     /// This node gave the disk away, and has heard of no owner since.
@@ -64,6 +66,7 @@ impl Succession {
             why: Suspicion::Silent,
             suspected: false,
             contending: false,
+            turn_ends: Heed::BEGINNING,
             in_line: false,
             parked: false,
             gives_way: None,
@@ -304,6 +307,10 @@ impl Membership {
             self.tell(event);
         }
         let wants = self.wants_the_disk(in_vain);
+        if wants && self.turn() > 0 {
+            let turns = self.times.turn() * self.turn().saturating_add(1);
+            self.succession.turn_ends = self.succession.ends().after(turns);
+        }
         let in_line = !wants && !in_vain && self.boots_in_line();
         let succession = &mut self.succession;
         if (wants, in_line) != (succession.contending, succession.in_line) {
@@ -341,7 +348,19 @@ impl Membership {
         self.term.is_some() || self.has_its_turn() || !self.stands(Guard::TwoAtATime)
     }
 
+    /// How many turns have passed without an owner.
+    fn turn(&self) -> u32 {
+        let waited = self.listener.heed().since(self.succession.ends());
+        let turn = waited.as_nanos() / self.times.turn().as_nanos().max(1);
+        u32::try_from(turn).unwrap_or(u32::MAX)
+    }
+
     fn has_its_turn(&self) -> bool {
+        // Later turns depend on how many nodes are heard. If each late heartbeat could end one, no
+        // challenge would last long enough on overloaded hosts.
+        if self.succession.contending && self.listener.heed() < self.succession.turn_ends {
+            return true;
+        }
         // Nodes that are heard from the other side of a partition do not contend for this one.
         let is_split = self.uses_sides && self.succession.why == Suspicion::Silent;
         let peers = self.peers.iter().filter(|(node, peer)| {
@@ -349,8 +368,7 @@ impl Membership {
         });
         let before = peers.clone().filter(|(node, _)| **node < self.me).count();
         let all = peers.clone().count() + 1;
-        let waited = self.listener.heed().since(self.succession.ends());
-        let turn = waited.as_nanos() / self.times.turn().as_nanos().max(1);
+        let turn = self.turn();
         // A node that received no changes could probably not pass them on either.
         let is_ahead = |(_, peer): (_, &Peer)| peer.applied > self.applied;
         if self.succession.lags && turn == 0 && peers.clone().any(is_ahead) {
