@@ -54,6 +54,8 @@ pub(super) struct Succession {
     waits_for_link: bool,
     /// This node received no changes from its last owner.
     lags: bool,
+    /// It had no connection for changes to any other node then.
+    is_unconnected: bool,
 }
 
 impl Succession {
@@ -74,6 +76,7 @@ impl Succession {
             heir: None,
             waits_for_link: false,
             lags: false,
+            is_unconnected: false,
         }
     }
 
@@ -101,9 +104,11 @@ impl Membership {
         self.succession.heir = heir;
     }
 
-    /// Records whether this node receives no changes from its owner.
-    pub(crate) const fn lags(&mut self, lags: bool) {
+    /// Records whether this node receives no changes from its owner, and whether it has no
+    /// connection for them at all.
+    pub(crate) const fn lags(&mut self, lags: bool, is_unconnected: bool) {
         self.succession.lags = lags;
+        self.succession.is_unconnected = is_unconnected;
     }
 
     /// Whether this node can hear nobody at all, since no network has led to it from its boot on.
@@ -369,9 +374,11 @@ impl Membership {
         let before = peers.clone().filter(|(node, _)| **node < self.me).count();
         let all = peers.clone().count() + 1;
         let turn = self.turn();
-        // A node that received no changes could probably not pass them on either.
-        let is_ahead = |(_, peer): (_, &Peer)| peer.applied > self.applied;
-        if self.succession.lags && turn == 0 && peers.clone().any(is_ahead) {
+        // A node that received no changes could probably not pass them on either. If the fault was
+        // the owner's, the members are equally far and connected to each other, so none waits.
+        let is_better =
+            |(_, peer): (_, &Peer)| peer.applied > self.applied || self.succession.is_unconnected;
+        if self.succession.lags && turn == 0 && peers.clone().any(is_better) {
             return false;
         }
         if let Some(heir) = self.heir_of_parked().filter(|_| turn == 0) {

@@ -40,7 +40,7 @@ impl Node {
             let me = (self.me, Some(self.life));
             self.compare(now.at, me, own, peer.applied, is_linked);
             let lags = self.lagging(now.at).any(|node| node == self.me);
-            self.membership.lags(lags);
+            self.membership.lags(lags, self.links.is_empty());
         } else {
             // A member reports a missing connection to another member as a gap.
             let answers = is_linked && !self.unanswered.contains(&from);

@@ -90,6 +90,16 @@ impl World {
         }
     }
 
+    /// Blocks a host's port for changes. Its connections end when they time out, as those of QUIC do.
+    pub(super) fn block(&mut self, host: u8) {
+        const IDLE_MAX: Duration = Duration::from_secs(3);
+        self.blocked.insert(host);
+        let others = self.hosts.keys().copied().filter(|other| *other != host);
+        for other in others.collect::<Vec<_>>() {
+            self.later(IDLE_MAX, Step::Relink(host, other));
+        }
+    }
+
     fn is_blocked(&self, one: u8, other: u8) -> bool {
         self.blocked.contains(&one) || self.blocked.contains(&other)
     }

@@ -40,7 +40,7 @@ impl Script {
         match name {
             "slow" => world.network.slow(place(0)?, place(1)?, span(2)?),
             "drops" => world.network.drop_datagrams(place(0)?, place(1)?),
-            "blocks" => world.blocked.extend([place(0)?]),
+            "blocks" => world.block(place(0)?),
             "loss" => world.network.chances.loss = count(0)?,
             "promises-alone" => {
                 world.promises_alone.insert((place(0)?, place(1)?));
