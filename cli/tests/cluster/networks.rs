@@ -16,6 +16,11 @@ fn plug(host: &str, networks: &[&str], state: &str) {
     for network in networks {
         shell(&format!("ip link set {host}-{network} {state}"));
     }
+    // The kernel takes up to a second to pass a lost carrier on to programs.
+    for network in networks.iter().filter(|_| state == "down") {
+        let is_up = format!("ip -n {host} link show {network} | grep -q 'state UP'");
+        shell(&format!("while {is_up}; do sleep 0.05; done"));
+    }
 }
 
 fn network(world: &World, host: &str, name: &str) -> Option<Value> {
