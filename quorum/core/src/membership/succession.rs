@@ -38,7 +38,7 @@ pub(super) struct Succession {
     /// It has waited in vain, and said so.
     pub(super) suspected: bool,
     pub(super) contending: bool,
-    /// The end of the last turn that this node was given, not counting first turns.
+    /// The end of the last turn that this node was given for good.
     turn_ends: Heed,
     /// It has a key on the disk, and takes nothing yet.
     in_line: bool,
@@ -312,7 +312,10 @@ impl Membership {
             self.tell(event);
         }
         let wants = self.wants_the_disk(in_vain);
-        if wants && self.turn() > 0 {
+        // At first the nodes are still learning who else contends. The order must be final before
+        // any of them can take a disk. A former owner contends out of turn.
+        let waited = heed.since(self.succession.ends());
+        if wants && self.term.is_none() && waited >= self.times.arbitration.challenge_wait / 2 {
             let turns = self.times.turn() * self.turn().saturating_add(1);
             self.succession.turn_ends = self.succession.ends().after(turns);
         }
@@ -361,8 +364,8 @@ impl Membership {
     }
 
     fn has_its_turn(&self) -> bool {
-        // Later turns depend on how many nodes are heard. If each late heartbeat could end one, no
-        // challenge would last long enough on overloaded hosts.
+        // Turns depend on which nodes are heard. If a late heartbeat or a restarted node could end
+        // one, the contender would give back the disks that it has just won.
         if self.succession.contending && self.listener.heed() < self.succession.turn_ends {
             return true;
         }
