@@ -1,6 +1,8 @@
 //! Memory on the command line, and guests as far as they need no libvirt. `.ci/guest-lab` runs real ones.
 
+use crate::configuring::apply;
 use crate::world::{World, until};
+use quorum::kinds::vm::Definition;
 
 #[test]
 fn status_and_the_plan_say_whether_the_loss_of_a_node_can_be_absorbed() {
@@ -40,4 +42,26 @@ fn a_guest_that_no_node_could_run_is_refused_and_leaves_no_group() {
         .refused(107, "no node could run it");
     let groups = world.run("a", &["group", "list"]).done();
     assert_eq!(groups["groups"].as_array().map(Vec::len), Some(0));
+}
+
+#[test]
+fn a_configuration_file_cannot_give_one_image_to_two_guests() {
+    let world = World::cluster(&["a"]);
+    let image = world.file("web.img");
+    let group = |name: &str| {
+        let definition = format!(
+            "<domain type='qemu'><name>{name}</name><memory>65536</memory><devices>\
+             <disk><driver cache='none'/><source file='{}'/></disk></devices></domain>",
+            image.display()
+        );
+        let parameters = Definition::parse(&definition).unwrap().parameters();
+        let mut table =
+            format!("[groups.{name}.resources.vm]\nkind = 'vm'\nparameters.fence = 'none'\n");
+        for (name, value) in parameters {
+            table += &format!("parameters.{name} = {value:?}\n");
+        }
+        table
+    };
+    apply(&world, "a", group("web") + &group("clone"), &["--yes"])
+        .refused(107, "web.img belongs to the group");
 }

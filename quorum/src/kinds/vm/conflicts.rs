@@ -7,6 +7,8 @@ use super::{Definition, Parameters};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Views};
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Refuses parameters from before a snapshot or a copy, unless the group is stopped.
 pub(crate) fn check_not_outdated(group: &Group, resource: &str, after: &Parameters) -> Outcome {
@@ -53,33 +55,69 @@ fn reverted(
     })
 }
 
-/// Refuses a new image that the guest of another group writes, as in a copied definition.
-pub(crate) fn check_images_are_free(views: &Views, group: &str, after: &Parameters) -> Outcome {
-    let images_of = |group: &Group| -> Vec<_> {
-        group
-            .guests()
-            .flat_map(|one| own_images(&one.parameters))
-            .collect()
-    };
-    let known = views.groups.get(group).map(images_of).unwrap_or_default();
-    let mut new = own_images(after);
-    new.retain(|one| !known.contains(one));
-    if new.is_empty() || !views.cluster.has_level(Level::THREE) {
-        return Ok(());
-    }
-    for other in views.groups.values().filter(|one| !one.deleting) {
-        if let Some((_, image)) = images_of(other).iter().find(|one| new.contains(one)) {
-            return Err(Trouble(format!(
-                "{image} belongs to the group {}: give this guest a copy, or mark the disk <shareable/> in both",
-                other.name
-            )));
+type Image = (Medium, String);
+
+/// The groups whose guests write each image, during and after one change of the database.
+pub(crate) struct ImageOwners<'a> {
+    before: &'a Views,
+    after: &'a Views,
+    /// Filled at the first new image, because that parses every definition.
+    owners: OnceCell<BTreeMap<Image, BTreeSet<&'a str>>>,
+}
+
+impl<'a> ImageOwners<'a> {
+    pub(crate) const fn new(before: &'a Views, after: &'a Views) -> Self {
+        Self {
+            before,
+            after,
+            owners: OnceCell::new(),
         }
     }
-    Ok(())
+
+    /// Refuses a new image that the guest of another group writes, as in a copied definition.
+    pub(crate) fn check(&self, group: &str, parameters: &Parameters) -> Outcome {
+        if !self.before.cluster.has_level(Level::THREE) {
+            return Ok(());
+        }
+        let known = self.before.groups.get(group).into_iter();
+        let known: BTreeSet<Image> = known.flat_map(images_of).collect();
+        let images = own_images(parameters);
+        for image in images.iter().filter(|one| !known.contains(one)) {
+            let owners = self.owners.get_or_init(|| self.collect()).get(image);
+            if let Some(other) = owners.into_iter().flatten().find(|one| **one != group) {
+                return Err(Trouble(format!(
+                    "{} belongs to the group {other}: give this guest a copy, or mark the disk <shareable/> in both",
+                    image.1
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn collect(&self) -> BTreeMap<Image, BTreeSet<&'a str>> {
+        // A guest that the change deletes or redefines writes its old images until it has stopped.
+        let running = self
+            .before
+            .groups
+            .values()
+            .filter(|one| one.node().is_some());
+        let remaining = self.after.groups.values().filter(|one| !one.deleting);
+        let mut owners: BTreeMap<Image, BTreeSet<&str>> = BTreeMap::new();
+        for group in running.chain(remaining) {
+            for image in images_of(group) {
+                owners.entry(image).or_default().insert(&group.name);
+            }
+        }
+        owners
+    }
+}
+
+fn images_of(group: &Group) -> impl Iterator<Item = Image> {
+    group.guests().flat_map(|one| own_images(&one.parameters))
 }
 
 /// The disks that only this guest may write, except those that its group brings.
-fn own_images(parameters: &Parameters) -> Vec<(Medium, String)> {
+fn own_images(parameters: &Parameters) -> Vec<Image> {
     let Ok(settings) = Settings::new(parameters) else {
         return Vec::new();
     };

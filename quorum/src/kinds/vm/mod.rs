@@ -51,7 +51,7 @@ mod virsh;
 mod xml;
 
 pub(crate) use census::Census;
-pub(crate) use conflicts::{check_images_are_free, check_not_outdated};
+pub(crate) use conflicts::{ImageOwners, check_not_outdated};
 pub use definition::Definition;
 pub(crate) use fence::Claimed;
 pub(crate) use follower::{Findings, Follower, Record, Task};

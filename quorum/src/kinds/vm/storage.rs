@@ -28,7 +28,7 @@ pub(super) struct Storage {
     pub(super) was_ignored: bool,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Medium {
     Block,
     /// A file or a folder.

@@ -2,6 +2,7 @@
 
 use crate::kinds::handed_on::{HandedOn, by_resource, by_settings, is_known_there, script_of};
 use crate::kinds::standby::{self, Survey};
+use crate::kinds::vm::ImageOwners;
 use crate::kinds::vm::Machine;
 use crate::kinds::{self, COMMAND, Place, argv, open};
 use crate::service::admin::Problem;
@@ -78,25 +79,39 @@ impl Prospect {
     /// Refuses a change that gives a resource a type or parameters with which it can never start.
     pub(super) fn validate_change(verb: &Verb, views: &Views) -> Result<(), Problem> {
         let prospects = Self::with_units(verb, views);
+        let images = ImageOwners::new(views, views);
         prospects.iter().try_for_each(|one| {
             let before = views.groups.get(&one.group);
-            validate(before, &one.group, &one.name, &one.kind, &one.parameters)?;
-            if !one.is_guest() {
-                return Ok(());
-            }
-            kinds::vm::check_images_are_free(views, &one.group, &one.parameters)
-                .map_err(|why| conflict(&one.group, why))
+            validate(
+                before,
+                &images,
+                &one.group,
+                &one.name,
+                &one.kind,
+                &one.parameters,
+            )
         })
     }
 
     /// Does the same for the resources that differ between two states of a group.
-    pub(super) fn validate_group(before: Option<&Group>, after: &Group) -> Result<(), Problem> {
+    pub(super) fn validate_group(
+        before: Option<&Group>,
+        after: &Group,
+        images: &ImageOwners<'_>,
+    ) -> Result<(), Problem> {
         let mut changed = after.resources.values().filter(|one| {
             let known = before.and_then(|group| group.resources.get(&one.name));
             known.is_none_or(|known| known.kind != one.kind || known.parameters != one.parameters)
         });
         changed.try_for_each(|one| {
-            validate(before, &after.name, &one.name, &one.kind, &one.parameters)
+            validate(
+                before,
+                images,
+                &after.name,
+                &one.name,
+                &one.kind,
+                &one.parameters,
+            )
         })
     }
 
@@ -309,6 +324,7 @@ impl Prospect {
 /// Checks parameters against their type. The result is the same on every node.
 fn validate(
     before: Option<&Group>,
+    images: &ImageOwners<'_>,
     group: &str,
     name: &str,
     kind: &str,
@@ -316,6 +332,9 @@ fn validate(
 ) -> Result<(), Problem> {
     kinds::about(kind).map_err(|why| Problem::new(code::NO_SUCH, why.0, "qctl resource kinds"))?;
     let checked = if kind == GUEST {
+        images
+            .check(group, parameters)
+            .map_err(|why| conflict(group, why))?;
         if let Some(before) = before {
             kinds::vm::check_not_outdated(before, name, parameters)
                 .map_err(|why| conflict(group, why))?;

@@ -6,6 +6,7 @@ use super::super::Service;
 use super::super::prospects::{self, Prospect, ProspectSeen};
 use super::super::units::{UnitSeen, lacks};
 use super::Wanted;
+use crate::kinds::vm::ImageOwners;
 use crate::service::admin::Problem;
 use quorum_core::change::{Revision, code};
 use quorum_core::database::Effect;
@@ -74,13 +75,14 @@ impl Service {
     fn wanted_by_groups(&self, revisions: &[Revision]) -> Result<Vec<(String, Wanted)>, Problem> {
         let effects: Vec<Effect> = revisions.iter().flat_map(Revision::effects).collect();
         let after = self.node.copy().database().with(&effects);
+        let images = ImageOwners::new(self.node.views(), after.views());
         let mut groups = Vec::new();
         for name in revisions.iter().filter_map(Revision::group) {
             let Some(group) = after.views().groups.get(name) else {
                 continue;
             };
             let before = self.node.views().groups.get(name);
-            Prospect::validate_group(before, group)?;
+            Prospect::validate_group(before, group, &images)?;
             let mut prospects = Prospect::between(before, group);
             if let Some(problem) = prospects.iter().find_map(Prospect::hands_on) {
                 return Err(about(name, problem));
