@@ -40,6 +40,7 @@ pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn 
         resource: place.resource,
         read: None,
         resized_to: None,
+        kib: None,
         has_searched: false,
         waits_since: None,
         connected_at: None,
@@ -57,6 +58,8 @@ struct MirrorCopy {
     read: Option<(Instant, State, Vec<u64>, Option<u64>)>,
     /// The smaller of the two volumes when the device last took up their room.
     resized_to: Option<u64>,
+    /// The size of the device at the last look.
+    kib: Option<u64>,
     /// The metadata was sought at the earlier end of the volume.
     has_searched: bool,
     waits_since: Option<Instant>,
@@ -254,7 +257,12 @@ impl Standby for MirrorCopy {
                 .set("bytes", bytes.unwrap_or_default().to_string());
         }
         self.examine(site, &state, &mut sight);
-        let size = self.device.kib().filter(|_| state.is_sync_target);
+        let size = self.device.kib().filter(|kib| *kib > 0);
+        // A resize on the primary also moves the standby's metadata.
+        if std::mem::replace(&mut self.kib, size).is_some_and(|before| Some(before) < size) {
+            self.device.note_size();
+        }
+        let size = size.filter(|_| state.is_sync_target);
         sight.filled = size.and_then(|size| {
             let filled = size.saturating_sub(state.out_of_sync_kib) * 1000;
             u16::try_from(filled.checked_div(size)?).ok()
@@ -349,13 +357,15 @@ impl Standby for MirrorCopy {
         let is_stuck = state.is_suspended && self.device.is_alone();
         let since = self.suspended_since.take().unwrap_or_else(Instant::now);
         self.suspended_since = is_stuck.then_some(since);
-        let peer = site.peers.first().filter(|peer| peer.is_present);
-        let Some(peer) = peer.filter(|_| self.device.is_alone() || is_stuck) else {
+        let is_overdue = is_stuck && since.elapsed() > RESUMED_WITHIN;
+        let peer = site.peers.first().filter(|_| self.device.is_alone());
+        let Some(peer) = peer.filter(|peer| peer.is_present || is_overdue) else {
             return Ok(());
         };
         let (me, peer) = (self.address(&site.me)?, self.address(peer)?);
-        // A disconnect makes DRBD call the handler again.
-        if is_stuck && since.elapsed() > RESUMED_WITHIN || !self.device.is_linked_to(peer) {
+        // A disconnect makes DRBD call the handler again. It needs an attempt to connect first,
+        // even if the peer is absent.
+        if is_overdue && state.has_network || !self.device.is_linked_to(peer) {
             self.suspended_since = None;
             self.device.cut()?;
         }

@@ -107,7 +107,7 @@ impl Device {
     }
 
     /// Has DRBD remember where the metadata is, so that [`Self::find_metadata`] can.
-    fn note_size(&self) {
+    pub(super) fn note_size(&self) {
         let _has_no_folder_for_it = self.of_minor("check-resize", &[]);
     }
 

@@ -50,13 +50,15 @@ pub(super) fn of(minor: u16) -> Result<Option<State>, Trouble> {
 /// What is wrong with the program that the kernel calls when a peer is lost.
 pub(super) fn helper_fault() -> Option<String> {
     const PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
-    let helper = files::read(Path::new(PARAMETER))?;
-    let helper = Path::new(helper.trim());
+    let text = files::read(Path::new(PARAMETER))?;
+    // The kernel appends one newline. Another one, as `echo` writes it, is part of the name.
+    let name = text.strip_suffix('\n').unwrap_or(&text);
+    let helper = Path::new(name);
     (!helper.ends_with("drbdadm") || !helper.exists()).then(|| {
         format!(
-            "DRBD's usermode_helper is {}, so writes would hang after the loss of a node: echo \
+            "DRBD's usermode_helper is {}, so writes would hang after the loss of a node: printf \
              /sbin/drbdadm >{PARAMETER}, and correct it in /etc/modprobe.d",
-            helper.display()
+            name.escape_debug()
         )
     })
 }
