@@ -375,8 +375,10 @@ class Findings(Admin):
         return "an unlogged table survived a restart"
 
     def limits(self, _: Status) -> str:
-        for value in "25", "60":
+        for values in {"25", "26"}, {"60", "61"}:
             primary, _standby = self.well()
+            # A promoted standby can still have the limit of an earlier round's primary.
+            value = min(values - set(self.lab.ask("SHOW max_connections")))
             with self.setting(f"max_connections = {value}", primary):
                 self.sql(primary, "SELECT pg_reload_conf()")
                 self.until_said(primary, "needs a restart for max_connections")
@@ -395,7 +397,11 @@ class Findings(Admin):
             self.group("restart")
             self.lab.bring(standby)
             self.well()
-        self.group("restart")
+        # The standby can give up the higher limit only after its primary has.
+        for _restart in range(2):
+            self.group("restart")
+            self.well()
+        self.until_sql(standby, "SHOW max_connections", self.lab.ask("SHOW max_connections")[0])
         return "a standby with a lower max_connections came back without a new copy"
 
     def no_checkpoints_for_full_standby(self, _: Status) -> str:

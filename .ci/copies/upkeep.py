@@ -270,6 +270,27 @@ class Upkeep(Findings):
             self.lab.ask("DROP EXTENSION pg_stat_statements")
         return "the password of the standbys stayed out of pg_stat_statements"
 
+    def listed_addresses(self, _: Status) -> str:
+        with self.setting("listen_addresses = '192.0.2.1, 192.0.2.2, 192.0.2.52'"):
+            self.group("restart")
+            self.fail_over()
+            self.well()
+        self.group("restart")
+        return "a promoted standby listened on the group's address, which listen_addresses named"
+
+    def lost_target(self, _: Status) -> str:
+        primary, standby = self.well()
+        server = self.postmaster(standby)
+        # Its receiver goes on, but the server cannot be promoted.
+        send(server, signal.SIGSTOP)
+        self.group("move", standby, "--wait", "0")
+        self.until_sql(primary, "SELECT pg_is_in_recovery()", "t")
+        self.lab.expect(self.sql(primary, "SHOW primary_conninfo") == "", "it started too late")
+        self.lab.lose(standby)
+        self.lab.until_writes()
+        self.lab.bring(standby)
+        return "an old primary was a standby before its successor ran, and took the group back"
+
     def slow_recovery(self, _: Status) -> str:
         """The recovery gets one segment every 20 s, for longer than it may stand still."""
         _primary, standby = self.well()
@@ -325,5 +346,7 @@ class Upkeep(Findings):
             self.flapping_standby,
             self.tablespace,
             self.secret_password,
+            self.listed_addresses,
+            self.lost_target,
             self.slow_recovery,
         ]

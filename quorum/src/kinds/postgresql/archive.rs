@@ -57,15 +57,20 @@ impl DatabaseCopy {
             .file(&format!("pg_wal/archive_status/{name}.{state}"))
     }
 
-    /// Lists what waits for the archiver and ends before `shared`, where the histories part.
-    pub(super) fn keep_unarchived(&self, control: &Control, shared: u64) -> Outcome {
-        let (sizes, redo) = (control.sizes, control.redo);
+    /// The files that wait for the archiver.
+    pub(super) fn unarchived(&self) -> BTreeSet<String> {
         let entries = fs::read_dir(self.server.file("pg_wal/archive_status"));
         let entries = entries.into_iter().flatten().flatten();
         let entries = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        let mut waiting: BTreeSet<String> = entries
+        entries
             .flat_map(|name| names(name.strip_suffix(".ready").unwrap_or_default()))
-            .collect();
+            .collect()
+    }
+
+    /// Lists what waits for the archiver and ends before `shared`, where the histories part.
+    pub(super) fn keep_unarchived(&self, control: &Control, shared: u64) -> Outcome {
+        let (sizes, redo) = (control.sizes, control.redo);
+        let mut waiting = self.unarchived();
         waiting.retain(|name| match sizes.segment_named(name) {
             Some((_, first)) => first.saturating_add(sizes.segment) <= shared,
             None => shared > 0,

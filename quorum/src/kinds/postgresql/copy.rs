@@ -297,7 +297,7 @@ impl Standby for DatabaseCopy {
     }
 
     fn continue_with(&mut self, site: &Site, source: &Source<'_>) -> Outcome {
-        self.has_room()?;
+        self.server.has_room()?;
         self.retire_as_primary(source)?;
         self.attach(site, source)
     }
@@ -306,6 +306,10 @@ impl Standby for DatabaseCopy {
     fn part(&mut self, site: &Site) -> Outcome {
         self.following.tries_in_vain = 0;
         self.detach(site)
+    }
+
+    fn warm_up(&mut self, site: &Site) -> Outcome {
+        self.start_detached(site)
     }
 
     fn rest(&mut self) -> Outcome {

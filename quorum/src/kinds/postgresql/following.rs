@@ -10,9 +10,9 @@ use super::copy::DatabaseCopy;
 use super::history::{self, Control};
 use super::leading::UNOPENED;
 use super::links::{self, Waiting};
-use super::refill::{COPIED, PROGRESS_WITHIN};
+use super::refill::{self, COPIED, PROGRESS_WITHIN};
 use super::server::{Process, Purpose, ROLE, Running};
-use crate::kinds::standby::{Progress, Sight, Site, Source, Stand, files, tool};
+use crate::kinds::standby::{Peer, Progress, Sight, Site, Source, Stand, files, tool};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::copies::{Data, Lineage};
 use std::time::{Duration, Instant};
@@ -24,8 +24,8 @@ const STREAMS_WITHIN: Duration = Duration::from_secs(15);
 /// The pause after a failed copy doubles from the first to the second, because each try costs the
 /// primary a checkpoint.
 const COPY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_mins(10)];
-/// A standby needs room for two segments of its log.
-const ROOM_MIN: u64 = 32 << 20;
+/// A standby on cleanly stopped data answers queries within this time.
+const READY_WITHIN: Duration = Duration::from_secs(2);
 const STATE: &str = "SELECT pg_last_wal_replay_lsn() - '0/0', \
     CASE WHEN pg_is_in_recovery() THEN pg_get_wal_replay_pause_state() ELSE 'promoted' END, \
     current_setting('primary_conninfo') <> '' OR EXISTS (SELECT FROM pg_stat_wal_receiver), \
@@ -77,11 +77,7 @@ impl DatabaseCopy {
             return Err(Trouble("PostgreSQL's answer is malformed".into()));
         };
         let is_paused = state != "not paused";
-        let is_limited = || {
-            let control = Control::read(&self.server);
-            control.is_ok_and(|control| self.has_outgrown(running, &control))
-        };
-        if state == "promoted" || is_paused && is_limited() {
+        if state == "promoted" || is_paused && self.has_other_limits(running) {
             self.stop_standby()?;
             return Err(Trouble(format!(
                 "the standby was {state}, and starts again"
@@ -189,9 +185,11 @@ impl DatabaseCopy {
     }
 
     /// Whether the primary's limits have changed since the standby started.
-    fn has_outgrown(&self, running: &Running, control: &Control) -> bool {
-        let limits = format!("{:?}", control.limits);
-        self.birth(running).is_none_or(|(_, then)| then != limits)
+    fn has_other_limits(&self, running: &Running) -> bool {
+        Control::read(&self.server).is_ok_and(|control| {
+            let limits = format!("{:?}", control.limits);
+            self.birth(running).is_none_or(|(_, then)| then != limits)
+        })
     }
 
     fn digest(&self, site: &Site) -> String {
@@ -227,16 +225,6 @@ impl DatabaseCopy {
             }
         }
         self.stop_standby()
-    }
-
-    pub(super) fn has_room(&self) -> Outcome {
-        let data = &self.server.settings.data;
-        let disk = nix::sys::statvfs::statvfs(data).ok();
-        let free = disk.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
-        match free.is_some_and(|free| free < ROOM_MIN) {
-            true => Err(Trouble(format!("the disk of {} is full", data.display()))),
-            false => Ok(()),
-        }
     }
 
     /// The connection string for the primary. The password is in a file.
@@ -297,7 +285,7 @@ impl DatabaseCopy {
         progress: &mut Progress<'_>,
     ) -> Outcome {
         self.refill().tidy()?;
-        self.has_room()?;
+        self.server.has_room()?;
         let to = self.connection(site, source)?;
         // A sender answers even when all other connections are taken.
         let theirs = self.ask_primary(
@@ -368,7 +356,7 @@ impl DatabaseCopy {
             if found.inspect_err(|_| self.following.tries_in_vain += 1)? != timeline {
                 self.ask_primary(&to, "CHECKPOINT", progress)?;
             }
-            self.configure_standby(site, source, None)?;
+            self.configure_standby(site, source.peer, None)?;
             self.refill().share_lost_and_found();
             if self.refill().rewind(&to, shared, progress).is_ok() {
                 return self
@@ -395,7 +383,7 @@ impl DatabaseCopy {
         copied.inspect(|()| self.following.tries_in_vain = 0)
     }
 
-    fn configure_standby(&self, site: &Site, source: &Source<'_>, to: Option<&str>) -> Outcome {
+    fn configure_standby(&self, site: &Site, primary: &Peer, to: Option<&str>) -> Outcome {
         let setup = self.setup(site);
         let name = links::name(site.me.number);
         let lines = to.map(|to| {
@@ -406,7 +394,7 @@ impl DatabaseCopy {
         setup.set("closed", None)?;
         setup.set("slots", None)?;
         // Should somebody promote it by hand, its commits wait for a standby that never comes.
-        setup.write(&Waiting::for_all([source.peer.number].into()))?;
+        setup.write(&Waiting::for_all([primary.number].into()))?;
         setup
             .admit(&setup.their_rules(&self.server.config())?)
             .map(drop)
@@ -427,6 +415,7 @@ impl DatabaseCopy {
         let is_as_born = |one: &Running| {
             self.birth(one)
                 .is_some_and(|(then, _)| then == self.digest(site))
+                && !(one.has_raised_limits() && self.has_other_limits(one))
         };
         let must_restart = self.standby().is_some_and(|one| {
             !self.can_stay(&one) || !is_as_born(&one) && self.server.check_config().is_ok()
@@ -438,13 +427,39 @@ impl DatabaseCopy {
         if running.is_none() {
             self.setup(site).set("broken", None)?;
         }
-        self.configure_standby(site, source, Some(&self.connection(site, source)?))?;
+        self.configure_standby(site, source.peer, Some(&self.connection(site, source)?))?;
         let following = &mut self.following;
         (following.streamed_at, following.moved, following.ended) = (None, None, None);
         if let Some(running) = running {
             return self.reload(site, &running, "current_setting('primary_conninfo') <> ''");
         }
-        let limits = Control::read(&self.server)?.limits;
+        self.start_standby(site)
+    }
+
+    /// Starts a former primary as a standby of nobody, while the next primary is being promoted.
+    /// Slots and unarchived log are given up only for a primary that runs, so such data waits.
+    pub(super) fn start_detached(&mut self, site: &Site) -> Outcome {
+        let Some(primary) = site.primary().filter(|_| self.server.running().is_none()) else {
+            return Ok(());
+        };
+        let has_slots = !refill::entries(&self.server.file("pg_replslot"))?.is_empty();
+        let is_clean = self.known(None)?.control.state == "shut down";
+        if !is_clean || has_slots || !self.unarchived().is_empty() {
+            return Ok(());
+        }
+        self.server.has_room()?;
+        self.setup(site).set("broken", None)?;
+        self.configure_standby(site, primary, None)?;
+        self.start_standby(site)?;
+        let began = Instant::now();
+        while self.standby().is_some_and(|one| !one.is_ready) && began.elapsed() < READY_WITHIN {
+            std::thread::sleep(Duration::from_millis(3));
+        }
+        Ok(())
+    }
+
+    fn start_standby(&mut self, site: &Site) -> Outcome {
+        let limits = self.known(None)?.control.limits.clone();
         let process = self.server.start(Purpose::Standby, Purpose::STANDBY)?;
         let birth = format!("{}|{}|{limits:?}", process.pid, self.digest(site));
         self.setup(site).set(DETACHABLE, Some(&birth))?;

@@ -11,6 +11,7 @@ use crate::kinds::standby::{Promotion, Sight, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use quorum_core::copies::{Lineage, Link};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// The durable note of a start that has not opened. An older primary knows nothing of such a start.
@@ -19,6 +20,14 @@ pub(super) const UNOPENED: &str = "unopened";
 const VOUCHED_START: &str = "start";
 /// When one process of a server crashes, all the others have ended after this time.
 const CRASH_SHOWS_WITHIN: Duration = Duration::from_millis(20);
+
+/// Whether this `listen_addresses` may name an address of the group. A server binds its addresses
+/// only when it starts, and a standby starts without those.
+fn has_floating_address(list: &str, own: &[IpAddr]) -> bool {
+    let is_fixed = |one: IpAddr| one.is_unspecified() || one.is_loopback() || own.contains(&one);
+    let mut names = list.split(',').map(str::trim);
+    !names.all(|name| ["*", "localhost"].contains(&name) || name.parse().is_ok_and(is_fixed))
+}
 
 impl DatabaseCopy {
     /// Closes the configuration, names the start, and leaves the worker its plan.
@@ -37,7 +46,12 @@ impl DatabaseCopy {
         self.refill().tidy()?;
         self.refill().share_lost_and_found();
         let is_vouched = self.standby().is_some_and(|one| self.is_vouched(&one));
-        if self.standby().is_some_and(|one| !self.can_stay(&one)) {
+        let listed = self.server.config().get("listen_addresses");
+        let must_bind = listed.is_some_and(|list| has_floating_address(&list, &site.me.addresses));
+        if self
+            .standby()
+            .is_some_and(|one| must_bind || !self.can_stay(&one))
+        {
             self.stop_standby()?;
         }
         let standby = self.standby();
@@ -95,7 +109,7 @@ impl DatabaseCopy {
     pub(super) fn set_waiting(&mut self, site: &Site, waiting: &Waiting) -> Outcome {
         let setup = self.setup(site);
         let is_another = setup.waiting() != *waiting;
-        setup.write(waiting)?;
+        let is_unchanged = !setup.write(waiting)? && setup.is_closed();
         if is_another {
             self.links.reset();
         }
@@ -104,6 +118,13 @@ impl DatabaseCopy {
         };
         let setting = waiting.setting();
         let is_in_force = format!("current_setting('synchronous_standby_names') = '{setting}'");
+        // Clients wait for a closed primary, and its opening reloads it anyway.
+        if is_unchanged
+            && self.server.is_noted(&running, Purpose::PRIMARY)
+            && self.ask(&running, &format!("SELECT {is_in_force};"))? == ["t"]
+        {
+            return Ok(());
+        }
         self.reload(site, &running, &is_in_force)
     }
 

@@ -2,7 +2,7 @@
 
 use super::history::{self, Control};
 use super::role;
-use super::server::{Process, Purpose, Running, Server};
+use super::server::{Process, Purpose, ROLE, Running, Server};
 use super::session::Session;
 use super::settings::Settings;
 use crate::keeper::{Cgroup, below, children};
@@ -23,6 +23,11 @@ const REPORT_EVERY: Duration = Duration::from_secs(1);
 const QUERY_MAX: Duration = Duration::from_secs(60);
 /// A standby's last restartpoint may take this long.
 pub(super) const STANDBY_STOP_MAX: Duration = Duration::from_secs(5);
+/// Before a stop, the standbys get this long to replay what they have.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+/// A standby that connects receives its last segment again, once for each timeline, so that segment
+/// should be almost empty. A server that archives begins a new one by itself when it stops.
+const NEW_SEGMENT: &str = "SELECT pg_switch_wal() WHERE current_setting('archive_mode') = 'off';";
 /// Readers of a standby would hold up its replay, and could write as soon as it is promoted.
 const END_SESSIONS: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
     WHERE backend_type IN ('client backend', 'walsender') \
@@ -132,15 +137,16 @@ fn adopt(server: &Server, standby: &Running) -> Option<()> {
 }
 
 /// Waits until the server is a primary, and promotes it when it has replayed everything. `process`
-/// is `None` for an adopted standby. Returns `None` if its replay has paused.
+/// is `None` for an adopted standby, which has a `session`. Returns `None` if the replay pauses.
 fn recover(
     server: &Server,
     process: Option<&Process>,
+    mut session: Option<Session>,
     plan: Plan,
     say: &mut dyn FnMut(&str),
 ) -> Result<Option<Session>, Trouble> {
     let (mut reported, mut signs) = (Instant::now(), String::new());
-    let (mut session, mut is_promoted) = (None, false);
+    let mut is_promoted = false;
     loop {
         let running = server.running();
         match process {
@@ -181,6 +187,28 @@ fn recover(
     }
 }
 
+/// Does as much of a stop as possible while clients still work.
+fn prepare_stop(server: &Server, running: &Running) -> Outcome {
+    let mut session = Session::open(server, running)?;
+    session.ask("CHECKPOINT;", QUERY_MAX)?;
+    server.has_room()?;
+    session.ask(NEW_SEGMENT, QUERY_MAX)?;
+    // The second checkpoint writes what has changed during the first.
+    session.ask(
+        "CHECKPOINT; SELECT pg_current_wal_flush_lsn() AS flushed \\gset",
+        QUERY_MAX,
+    )?;
+    let sql = format!(
+        "SELECT count(*) FROM pg_stat_replication \
+         WHERE usename = '{ROLE}' AND sync_state <> 'async' AND replay_lsn < :'flushed';"
+    );
+    let began = Instant::now();
+    while session.ask(&sql, QUERY_MAX)? != ["0"] && began.elapsed() < CATCH_UP_MAX {
+        std::thread::sleep(LOOK_AGAIN);
+    }
+    Ok(())
+}
+
 /// Whether the server has as many processes as it allows connections.
 fn is_full(server: &Server, running: &Running) -> bool {
     let limit = Control::read(server)
@@ -209,17 +237,22 @@ impl Kind for Primary {
         let plan = Plan::read(&server.folder).ok_or_else(unprepared)?;
         let standby = server.running();
         let standby = standby.filter(|one| server.is_noted(one, Purpose::STANDBY));
-        let mut session = match standby.and_then(|standby| adopt(&server, &standby)) {
-            Some(()) => recover(&server, None, plan, say)?,
-            None => None,
-        };
+        let mut session = None;
+        if let Some(standby) = standby {
+            // It connects while the kernel moves the processes.
+            let mut early = Session::open(&server, &standby)?;
+            if adopt(&server, &standby).is_some() {
+                early.ask(END_SESSIONS, QUERY_MAX)?;
+                session = recover(&server, None, Some(early), plan, say)?;
+            }
+        }
         // A replay pauses for limits that are too low, and each start takes the ones that it needs.
         for _ in 0..3 {
             if session.is_none() {
                 server.stop(Purpose::STANDBY, STANDBY_STOP_MAX)?;
                 server.stop(Purpose::PRIMARY, STANDBY_STOP_MAX)?;
                 let process = server.start(plan.purpose, Purpose::PRIMARY)?;
-                session = recover(&server, Some(&process), plan, say)?;
+                session = recover(&server, Some(&process), None, plan, say)?;
             }
         }
         let paused = || Trouble("its replay pauses again and again; its log has the reason".into());
@@ -272,9 +305,7 @@ impl Kind for Primary {
         let Some(running) = running.filter(|one| server.is_noted(one, Purpose::PRIMARY)) else {
             return Ok(());
         };
-        // Clients still work during this checkpoint, and it shortens the one that they wait for.
-        let session = Session::open(&server, &running);
-        let _only_saves_time = session.and_then(|mut one| one.ask("CHECKPOINT;", QUERY_MAX));
+        let _only_saves_time = prepare_stop(&server, &running);
         server.end(&running, Duration::MAX)?;
         gate::await_finish(&server.folder)
     }

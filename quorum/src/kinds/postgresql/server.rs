@@ -26,6 +26,8 @@ const KILLED_WITHIN: Duration = Duration::from_secs(10);
 const CLIENTS_WITHIN: Duration = Duration::from_millis(200);
 /// The archiver may go on for this long when nothing else is left of a stop.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(1);
+/// A server needs room for two segments of its log.
+const ROOM_MIN: u64 = 32 << 20;
 /// What a standby must not take from the administrator's configuration. It follows the latest
 /// timeline, so it must not find foreign ones in an archive.
 const OF_STANDBYS: [&str; 13] = [
@@ -93,6 +95,11 @@ impl Running {
             signs.extend(log.map(|file| file.display().to_string()));
         }
         signs
+    }
+
+    /// Whether it was started with higher limits than the configured ones.
+    pub(super) fn has_raised_limits(&self) -> bool {
+        of_process(self.pid, "cmdline").contains("\0--max_")
     }
 
     /// Whether its program was replaced since it started.
@@ -193,6 +200,16 @@ impl Server {
         command.arg(format!("--config_file={}", config.display()));
         let refused = |why| Trouble(format!("PostgreSQL refuses {}: {why}", config.display()));
         tool::quick(&mut command).map(drop).map_err(refused)
+    }
+
+    pub(super) fn has_room(&self) -> Outcome {
+        let data = &self.settings.data;
+        let disk = nix::sys::statvfs::statvfs(data).ok();
+        let free = disk.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
+        match free.is_some_and(|free| free < ROOM_MIN) {
+            true => Err(Trouble(format!("the disk of {} is full", data.display()))),
+            false => Ok(()),
+        }
     }
 
     /// The limits of which the primary had more than this node's configuration allows.

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(3);
+const LOOK_AGAIN: Duration = Duration::from_millis(2);
 /// A stop waits this long for the record of its last position.
 const FINISH_WITHIN: Duration = Duration::from_secs(2);
 
@@ -81,6 +81,11 @@ pub(crate) fn phase(folder: &Path, own: Option<&String>, starts_closed: bool) ->
 pub(crate) fn has_run(folder: &Path) -> bool {
     let wish = files::read(&folder.join("wish")).unwrap_or_default();
     said(folder, "progress", &wish).is_some_and(|progress| progress != "starting")
+}
+
+/// Everything that the worker has told the service. It changes when the worker begins to wait.
+pub(crate) fn requests(folder: &Path) -> [Option<String>; 2] {
+    ["wish", "progress"].map(|name| files::read(&folder.join(name)))
 }
 
 /// Lets the worker with this wish go on.

@@ -248,6 +248,12 @@ pub(crate) trait Standby {
         Ok(())
     }
 
+    /// Its primary has just stopped for a move. It may get ready for [`Self::continue_with`], but
+    /// has to stay apart and keep all its data.
+    fn warm_up(&mut self, _site: &Site) -> Outcome {
+        Ok(())
+    }
+
     /// No node has the group, so a copy that is apart need not keep running.
     fn rest(&mut self) -> Outcome {
         Ok(())

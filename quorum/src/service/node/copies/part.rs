@@ -31,6 +31,8 @@ pub(super) struct Part {
     wish: Option<String>,
     /// The wish and the phase at the last look, and since when they have been so.
     seen: (Option<String>, Phase, Instant),
+    /// The assignment under which its primary has stopped in good order, until the next one.
+    stopped: Option<Position>,
 }
 
 impl Part {
@@ -45,6 +47,7 @@ impl Part {
             notes,
             wish: None,
             seen: (None, Phase::Steady, Instant::now()),
+            stopped: None,
         })
     }
 
@@ -193,6 +196,23 @@ impl Part {
     pub(super) fn leave(&self, leave: Leave<'_>) -> Outcome {
         let wish = self.seen.0.as_ref();
         wish.map_or(Ok(()), |wish| gate::leave(&self.folder, wish, leave))
+    }
+
+    /// Lets an orderly stop end.
+    pub(super) fn finish(&mut self, charge: &Charge) -> Outcome {
+        let released = charge.duty.assignment.as_ref().filter(|one| one.released);
+        self.stopped = released.map(|one| one.at);
+        self.leave(Leave::Finish)
+    }
+
+    /// Gets ready to continue if the group has just moved away. Returns whether it has moved.
+    pub(super) fn warm_up(&mut self, charge: &Charge) -> Result<bool, Trouble> {
+        let stopped = self.stopped.take_if(|at| Some(*at) != charge.assignment());
+        let is_named = (charge.duty.record.iter()).any(|one| one.names(&charge.duty.me));
+        if stopped.is_none() || !is_named || charge.site.primary().is_none() {
+            return Ok(false);
+        }
+        self.standby.warm_up(&charge.site).map(|()| true)
     }
 
     pub(super) fn promote(&mut self, charge: &Charge, awaited: &BTreeSet<String>) -> Outcome {

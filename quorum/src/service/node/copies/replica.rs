@@ -25,6 +25,8 @@ const STANDBY_EVERY: Duration = Duration::from_millis(500);
 const REPEAT_AFTER: Duration = Duration::from_millis(30);
 /// For this long after a start or a stop has moved on, copies are inspected ten times as often.
 const HURRY_FOR: Duration = Duration::from_secs(3);
+/// The gates are read this often meanwhile, which costs much less than an inspection.
+const GATES_EVERY: Duration = Duration::from_millis(2);
 /// The marks in the record follow the writes at this interval.
 const MARK_EVERY: Duration = Duration::from_mins(1);
 /// Lags are reported this often, because each change goes to all nodes.
@@ -142,17 +144,20 @@ struct Post {
 }
 
 impl Post {
-    /// Takes all mail, waiting at most this long for the first.
-    fn collect(&mut self, mut within: Duration) {
+    /// Takes all mail, waiting at most this long for the first. Returns whether there was any.
+    fn collect(&mut self, mut within: Duration) -> bool {
+        let mut has_mail = false;
         while self.end.is_none() {
             match self.mailbox.recv_timeout(std::mem::take(&mut within)) {
                 Ok(Mail::Charge(charge)) => self.charge = *charge,
                 Ok(Mail::Answer(number, entry)) => self.answer = Some((number, entry)),
                 Ok(Mail::Retire) => self.end = Some(End::Retire),
                 Err(RecvTimeoutError::Disconnected) => self.end = Some(End::Leave),
-                Err(RecvTimeoutError::Timeout) => return,
+                Err(RecvTimeoutError::Timeout) => return has_mail,
             }
+            has_mail = true;
         }
+        true
     }
 
     fn send_report(&mut self) {
@@ -232,15 +237,27 @@ impl Replica {
 
     fn run(mut self) {
         while self.post.end.is_none() {
+            let requests = self.requests();
             let pause = self.turn().unwrap_or_else(|why| self.failed(&why));
             self.post.send_report();
-            self.post.collect(pause);
+            let until = Instant::now() + pause;
+            let left = || until.saturating_duration_since(Instant::now());
+            let step = if self.hurries() { GATES_EVERY } else { pause };
+            while !self.post.collect(step.min(left())) {
+                if left().is_zero() || self.requests() != requests {
+                    break;
+                }
+            }
         }
         if self.post.end == Some(End::Retire) {
             for part in std::mem::take(&mut self.parts) {
                 self.retire(part);
             }
         }
+    }
+
+    fn requests(&self) -> Vec<[Option<String>; 2]> {
+        Vec::from_iter(self.parts.iter().map(|part| gate::requests(&part.folder)))
     }
 
     fn retire(&self, part: Part) {
@@ -266,9 +283,12 @@ impl Replica {
         STANDBY_EVERY
     }
 
-    /// Whether a start or a stop on this node has moved on a moment ago.
+    /// Whether a start or a stop on this node has moved on a moment ago. After a long checkpoint,
+    /// a failed look is the only sign that the server has begun to stop.
     fn hurries(&self) -> bool {
+        let is_stopping = self.known.0.assignment.iter().any(|one| one.released);
         let changes = self.parts.iter().map(Part::changed_at);
+        let changes = changes.chain(self.trouble.filter(|_| is_stopping));
         let last = changes.fold(self.known.1, Instant::max);
         self.post.charge.own_assignment().is_some() && last.elapsed() < HURRY_FOR
     }
@@ -318,6 +338,9 @@ impl Replica {
         for (part, copy) in self.parts.iter_mut().zip(&copies) {
             if duty.is_fresh && duty.assignment.is_none() {
                 part.standby.rest()?;
+            }
+            if duty.is_fresh && part.warm_up(&charge)? {
+                pause = Duration::ZERO;
             }
             if is_mine && copy.is_open() {
                 if gate::is_forced(&part.folder) && self.asked.is_none() {
@@ -573,7 +596,7 @@ impl Replica {
                 let opened = part.standby.open(site);
                 (index, opened.and_then(|()| part.leave(Leave::Open)))
             }
-            Action::Finish(index) => return self.parts[index].leave(Leave::Finish).map(|()| true),
+            Action::Finish(index) => return self.parts[index].finish(charge).map(|()| true),
             Action::Refuse(index, why) => (index, Err(Trouble(why))),
             other => return Err(Trouble(format!("{other:?} is unknown to this program"))),
         };
