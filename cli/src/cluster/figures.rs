@@ -126,7 +126,24 @@ fn counted(page: &mut Page, name: &str, help: &str, by_state: &BTreeMap<String, 
 
 #[cfg(test)]
 mod tests {
-    use super::text;
+    use super::{DataCopy, Page, of_copies, text};
+
+    #[test]
+    fn a_copy_has_only_the_metrics_that_are_known() {
+        let (mut page, mut copy) = (Page::default(), DataCopy::default());
+        (copy.group, copy.node, copy.state) = ("db".into(), "b".into(), "current".into());
+        copy.lag_bytes = Some(512);
+        of_copies(&mut page, &[copy]);
+        let text = page.into_text();
+        assert_eq!(
+            Vec::from_iter(text.lines().filter(|line| !line.starts_with('#'))),
+            [
+                r#"qctl_copy_current{group="db",node="b"} 1"#,
+                r#"qctl_copy_primary{group="db",node="b"} 0"#,
+                r#"qctl_copy_lag_bytes{group="db",node="b"} 512"#,
+            ]
+        );
+    }
 
     #[test]
     fn a_service_that_does_not_answer_is_not_up() {
