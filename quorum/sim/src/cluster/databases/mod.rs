@@ -55,6 +55,8 @@ struct Databases {
     counter: u64,
     /// In how many of a thousand ticks a service, a worker or a connection does nothing.
     lazy: u64,
+    /// Breaks a rule on purpose: following a closed primary counts as proof against a rollback.
+    closed_vouches: bool,
     tally: DatabaseTally,
     /// What the stewards have decided.
     lines: Vec<String>,
@@ -87,6 +89,7 @@ impl Databases {
             acknowledged: BTreeSet::new(),
             counter: 1,
             lazy: 0,
+            closed_vouches: false,
             tally: DatabaseTally::default(),
             lines: Vec::new(),
         }

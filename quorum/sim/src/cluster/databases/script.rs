@@ -11,6 +11,7 @@
 //! slow N                    its standby stays connected, and stores nothing
 //! save N | put-back N [M]   a snapshot of its data; N gets its own, or that of M
 //! other N                   it gets another database
+//! closed-vouches            breaks the rule that only an open primary vouches for its standbys
 //! qctl NOUN VERB …          an operator's command
 //! ```
 
@@ -108,6 +109,7 @@ fn play(
                 }
             }
         }
+        "closed-vouches" => all.closed_vouches = true,
         "crash" => all.crash(node()?),
         "slow" => all.server(node()?).is_slow = true,
         "fails" => {

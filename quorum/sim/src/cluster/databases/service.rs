@@ -162,10 +162,11 @@ impl Databases {
         let has_everything = self.has_everything(number);
         let at = duty.assignment.as_ref().map(|one| one.at);
         let is_named = duty.record.iter().any(|one| one.names(&duty.me));
-        let server = self.server(number);
         let is_open = holder.leads.iter().any(|(_, is_open, _)| *is_open);
+        let vouches = is_open || self.closed_vouches;
+        let server = self.server(number);
         server.is_vouched &= server.run != Run::Off;
-        server.is_vouched |= is_streaming && is_named && is_open;
+        server.is_vouched |= is_streaming && is_named && vouches;
         server.disk.is_rolled_back &= !(server.is_vouched && has_everything);
         let start = holder.leads.as_ref().map(|(.., one)| one.mark(0).start);
         let role = match server.run {
