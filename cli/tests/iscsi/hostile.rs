@@ -8,8 +8,8 @@ use scsi::iscsi::negotiation::Wishes;
 use scsi::iscsi::target::SESSIONS_MAX;
 use scsi::wire::cdb::Command;
 use scsi::wire::status::Status;
-use std::io::Write;
-use std::net::TcpStream;
+use std::io::{ErrorKind, Write};
+use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 const BOUND: Duration = Duration::from_secs(30);
@@ -46,6 +46,15 @@ fn connect(disk: &Disk) -> TcpStream {
     TcpStream::connect(portal).unwrap()
 }
 
+/// Returns when the target has closed its end. Until then the connection counts towards its limit.
+fn hang_up(mut client: TcpStream) {
+    client.set_read_timeout(Some(BOUND)).unwrap();
+    let _was_reset = client.shutdown(Shutdown::Write);
+    if let Err(error) = std::io::copy(&mut client, &mut std::io::sink()) {
+        assert_ne!(error.kind(), ErrorKind::WouldBlock, "the target keeps it");
+    }
+}
+
 fn resident_kib(disk: &Disk) -> u64 {
     let id = disk.server().process.id();
     let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap();
@@ -77,13 +86,14 @@ fn garbage_stalls_and_a_thousand_connections_disturb_nobody_and_it_stops_when_to
     for _ in 0..2 {
         let crowd: Vec<TcpStream> = (0..500).map(|_| connect(&disk)).collect();
         assert!(is_served(&mut guest));
-        drop(crowd);
+        crowd.into_iter().for_each(hang_up);
     }
     for length in [1_usize, 47, 48, 49, 4096, 1 << 20] {
         for byte in [0_u8, 0x01, 0x03, 0x43, 0xff] {
             let mut client = connect(&disk);
             // It may be closed before all of it was taken.
             let _closed = client.write_all(&vec![byte; length]);
+            hang_up(client);
         }
     }
     // Half a header, and then nothing more.
