@@ -1,5 +1,6 @@
 //! A file system on a loop device, gone with the test.
 
+use nix::sched::{CloneFlags, unshare};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -43,11 +44,15 @@ pub(crate) fn folder() -> PathBuf {
 }
 
 impl Volume {
-    /// Makes and mounts one; says why it cannot.
+    /// Makes and mounts one, which only this thread and its children see.
     pub(crate) fn new(kind: Kind) -> Result<Self, String> {
         if !nix::unistd::geteuid().is_root() {
             return Err("a loop device and a mount need root".to_owned());
         }
+        // Any mount namespace that is created on the host meanwhile would keep a copy of the mount.
+        // The next mount of the device would then get the old, failed file system again.
+        unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("unshare: {error}"))?;
+        run("mount", &["--make-rprivate", "/"])?;
         let folder = folder();
         let image = folder.join("image");
         std::fs::File::create(&image)
