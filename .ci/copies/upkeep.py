@@ -96,6 +96,8 @@ class Upkeep(Findings):
             self.lab.bring(self.diverge())
             self.well()
             self.lab.expect(line in self.config(primary).read_text(), "a lost file")
+        # pg_rewind fails while its source has that socket.
+        self.group("restart")
         return "a rewind kept the node's configuration, despite a socket in the data directory"
 
     def changed_role(self, _: Status) -> str:
