@@ -9,12 +9,18 @@
 //! * a descriptor is closed on exec, unless whoever was given one with [`NexusLock::descriptor`] says not.
 
 use super::names::file_name;
+use crate::host::now;
+use quorum_core::Instant;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// The interval at which a lock is polled while this process still holds it.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Why the nexus is not ours to arbitrate with.
 #[derive(Debug, thiserror::Error)]
@@ -59,11 +65,31 @@ impl Drop for NexusLock {
 }
 
 impl NexusLock {
+    /// Takes the lock, and waits until `deadline` if this process holds it. The threads of a
+    /// dropped arbiter end in the background, and the last of them releases the lock.
+    pub(super) fn take_by(
+        runtime_dir: &Path,
+        wwid: &str,
+        nexus: &str,
+        deadline: Instant,
+    ) -> Result<Self, LockError> {
+        let own = Some(std::process::id());
+        loop {
+            let may_wait = now() < deadline;
+            match Self::take(runtime_dir, wwid, nexus) {
+                Err(LockError::Taken { pid, .. }) if may_wait && pid == own => {
+                    std::thread::sleep(POLL_INTERVAL);
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Takes the lock, or tells who has it.
     ///
     /// # Errors
     /// [`LockError`].
-    pub(super) fn take(runtime_dir: &Path, wwid: &str, nexus: &str) -> Result<Self, LockError> {
+    fn take(runtime_dir: &Path, wwid: &str, nexus: &str) -> Result<Self, LockError> {
         let path = runtime_dir.join(file_name("arbiter", &[wwid, nexus]));
         let failed = |source: io::Error| LockError::File {
             path: path.clone(),
@@ -122,6 +148,21 @@ fn read_pid(file: &mut File) -> Option<u32> {
 mod tests {
     use super::{LockError, NexusLock};
     use crate::arbiter::test_dir::TestDir;
+    use crate::host::now;
+    use std::time::Duration;
+
+    #[test]
+    fn a_new_arbiter_waits_for_the_last_thread_of_its_predecessor() {
+        let dir = TestDir::new("predecessor");
+        let earlier = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        let refused = NexusLock::take_by(dir.path(), "naa.1", "a", now());
+        assert!(matches!(refused, Err(LockError::Taken { .. })));
+        std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_millis(50));
+            drop(earlier);
+        });
+        NexusLock::take_by(dir.path(), "naa.1", "a", now() + Duration::from_mins(1)).unwrap();
+    }
 
     #[test]
     fn the_second_arbiter_on_a_nexus_is_refused_with_the_pid_of_the_first() {
@@ -154,7 +195,8 @@ mod tests {
         let refused = NexusLock::take(dir.path(), "naa.1", "a");
         assert!(matches!(refused, Err(LockError::Taken { .. })));
         drop(handed_to_a_child);
-        NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        // A child of another test may hold a copy until its exec.
+        NexusLock::take_by(dir.path(), "naa.1", "a", now() + Duration::from_mins(1)).unwrap();
     }
 
     #[test]

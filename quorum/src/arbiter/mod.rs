@@ -148,6 +148,9 @@ pub(crate) struct Manner {
 impl Arbiter {
     /// Starts to contend for the disk behind these paths, which all lead to one logical unit.
     ///
+    /// If an earlier arbiter of this process still holds a nexus, this call waits for as long as
+    /// one command may take.
+    ///
     /// # Errors
     /// [`StartError`].
     ///
@@ -216,9 +219,10 @@ impl Arbiter {
         // Every path's thread keeps all locks: a nexus is free again when its last command has come back.
         // Two paths may stand for one nexus (all of a host's to an NVMe namespace): it is locked once.
         let nexuses: BTreeSet<&String> = settings.nexuses.iter().collect();
+        let deadline = now() + times.command_bound + times.lateness;
         let locks = nexuses
             .into_iter()
-            .map(|nexus| NexusLock::take(&settings.runtime_dir, &settings.wwid, nexus))
+            .map(|nexus| NexusLock::take_by(&settings.runtime_dir, &settings.wwid, nexus, deadline))
             .collect::<Result<Vec<_>, _>>()?;
         let locks = Arc::new(locks);
 
