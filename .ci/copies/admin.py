@@ -686,5 +686,42 @@ class Modes(Admin):
         self.lab.qctl("a", "group", "delete", "readers", "--yes")
         return "the address for readers left the standby that was promoted"
 
+    def second_sender(self, status: Status) -> str:
+        """A standby reconnects while its old sender lingers, and the other standby lags."""
+        primary, (twice, lagging) = self.lab.roles(status)
+        self.until_setting("FIRST 2")
+        senders = "SELECT pid FROM pg_stat_replication ORDER BY application_name"
+        old, stalled = map(int, self.lab.ask(senders))
+        receiver = int(self.sql(twice, "SELECT pid FROM pg_stat_wal_receiver"))
+        # A receiver that is younger than wal_retrieve_retry_interval is not replaced at once.
+        time.sleep(5)
+        send(stalled, signal.SIGSTOP)
+        time.sleep(0.3)
+        count = len(self.lab.numbers)
+        send(old, signal.SIGSTOP)
+        send(receiver, signal.SIGTERM)
+        time.sleep(2)
+        confirmed = len(self.lab.numbers) - count
+        is_current = self.copy_on(lagging, primary).get("state") == "current"
+        for sender in old, stalled:
+            send(sender, signal.SIGCONT)
+        self.lab.expect(is_current, f"{lagging} became stale too early for this round")
+        self.lab.expect(not confirmed, f"{lagging} was current without {confirmed} commits")
+        return "a standby with two senders confirmed no commit for the other standby"
+
+    def slot_of_lost_standby(self, status: Status) -> str:
+        primary, (lost, other) = self.lab.roles(status)
+        retaining = "SELECT count(restart_lsn) FROM pg_replication_slots"
+        self.until_sql(primary, retaining, "2")
+        self.lab.lose(lost)
+        self.until_sql(primary, retaining, "1")
+        self.lab.bring(lost)
+        self.well()
+        self.group("move", other)
+        self.until_sql(other, f"{retaining} WHERE active", "2")
+        self.until_sql(primary, retaining, "0")
+        return "no slot retained log for a lost standby, or on a former primary"
+
     def rounds(self) -> list[Round]:
-        return [self.any_one, self.asynchronous, self.readers]
+        slots = [self.second_sender, self.slot_of_lost_standby]
+        return [*slots, self.any_one, self.asynchronous, self.readers]

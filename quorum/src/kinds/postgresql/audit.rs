@@ -192,6 +192,7 @@ impl DatabaseCopy {
             let oldest = wal::beginning(&self.server.file("pg_wal"), sizes);
             audit.facts.set("log_from", oldest.unwrap_or(0).to_string());
             has_changed |= self.keep_slots(site, running)?;
+            audit.warnings.extend(self.slot_shortage(site));
             audit.facts.set(FAILOVER, self.failover_slots(running)?);
             self.examine_promise(running, &config, audit)?;
             // The fault ends with a change of the files, which the server may not have read.

@@ -10,6 +10,7 @@ use super::server::{Purpose, Running, Server};
 use super::session::Session;
 use super::settings::Settings;
 use super::setup::Setup;
+use super::slots;
 use super::wal::Point;
 use crate::kinds::standby::{
     Progress, Promotion, Sight, Site, Source, Stand, Standby, Survey, folder,
@@ -348,6 +349,9 @@ impl Standby for DatabaseCopy {
         self.stop_standby()?;
         if self.data() == Data::Whole {
             self.setup(site).write_altered(None, None)?;
+            if self.server.running().is_none() {
+                self.drop_slots(slots::is_of_standby)?;
+            }
         }
         Ok(())
     }

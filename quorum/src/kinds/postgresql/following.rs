@@ -12,6 +12,7 @@ use super::leading::UNOPENED;
 use super::links::{self, Waiting};
 use super::refill::{self, COPIED, PROGRESS_WITHIN};
 use super::server::{Process, Purpose, ROLE, Running};
+use super::slots::is_of_standby;
 use crate::kinds::standby::{Peer, Progress, Sight, Site, Source, Stand, files, tool};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::copies::{Data, Lineage};
@@ -28,11 +29,13 @@ const COPY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_mins(
 const READY_WITHIN: Duration = Duration::from_secs(2);
 const STATE: &str = "SELECT pg_last_wal_replay_lsn() - '0/0', \
     CASE WHEN pg_is_in_recovery() THEN pg_get_wal_replay_pause_state() ELSE 'promoted' END, \
-    current_setting('primary_conninfo') <> '' OR EXISTS (SELECT FROM pg_stat_wal_receiver), \
+    current_setting('primary_conninfo') <> '' \
+    OR EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver'), \
     (SELECT pid FROM pg_stat_wal_receiver \
     WHERE status = 'streaming' AND latest_end_lsn IS NOT NULL);";
-const DETACHED: &str =
-    "current_setting('primary_conninfo') = '' AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)";
+/// `pg_stat_wal_receiver` would miss a receiver that is still connecting.
+const DETACHED: &str = "current_setting('primary_conninfo') = '' \
+    AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver')";
 
 /// What is known of the present standby.
 #[derive(Default)]
@@ -272,7 +275,7 @@ impl DatabaseCopy {
             let own = control.lineage(&self.server, end);
             let shared = source.lineage.and_then(|theirs| own.shared_with(theirs));
             self.keep_unarchived(&control, shared.unwrap_or(0))?;
-            self.drop_slots()?;
+            self.drop_slots(|_| true)?;
         }
         self.server.stand_by()
     }
@@ -442,12 +445,14 @@ impl DatabaseCopy {
         let Some(primary) = site.primary().filter(|_| self.server.running().is_none()) else {
             return Ok(());
         };
-        let has_slots = !refill::entries(&self.server.file("pg_replslot"))?.is_empty();
+        let slots = refill::entries(&self.server.file("pg_replslot"))?;
+        let has_slots = !slots.iter().all(|slot| is_of_standby(slot));
         let is_clean = self.known(None)?.control.state == "shut down";
         if !is_clean || has_slots || !self.unarchived().is_empty() {
             return Ok(());
         }
         self.server.has_room()?;
+        self.drop_slots(is_of_standby)?;
         self.setup(site).set("broken", None)?;
         self.configure_standby(site, primary, None)?;
         self.start_standby(site)?;

@@ -7,6 +7,7 @@ use super::history;
 use super::links::Waiting;
 use super::primary::Plan;
 use super::server::{Purpose, Running};
+use super::slots::SYNCHRONIZED;
 use crate::kinds::standby::{Promotion, Sight, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
@@ -199,7 +200,9 @@ impl DatabaseCopy {
             sight.facts.set("timeline", timeline.to_string());
         }
         sight.facts.set("port", running.port.clone());
-        sight.facts.set("slots", note("slots").unwrap_or_default());
+        for name in ["slots", SYNCHRONIZED] {
+            sight.facts.set(name, note(name).unwrap_or_default());
+        }
         if !is_closed {
             self.audit(site, running, &mut sight);
         }

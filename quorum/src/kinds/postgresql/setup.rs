@@ -8,6 +8,7 @@
 //! | `closed` | clients are kept out and nothing is archived; standbys too while the note is empty |
 //! | `source` | the settings with which a standby follows its primary |
 //! | `slots` | the nodes that have a replication slot on this primary |
+//! | `synchronized` | those nodes synchronize the failover slots of this primary |
 //! | `good.conf`, `good.hba` | the administrator's files when they last had no error |
 //! | `broken` | `postgresql.conf` has an error, so `good.conf` stands in for it |
 //!
@@ -18,6 +19,7 @@
 use super::config::{Config, Line, quoted};
 use super::links::Waiting;
 use super::server::{AUTO, ROLE, Server};
+use super::slots::SYNCHRONIZED;
 use crate::kinds::standby::{Site, files};
 use crate::kinds::{Outcome, Trouble};
 use std::fmt::Write as _;
@@ -126,7 +128,7 @@ primary_slot_name = ''
         if self.is_closed() {
             text.extend(ARCHIVING.map(|name| format!("{name} = ''\n")));
         }
-        if let Some(slots) = self.note("slots") {
+        if let Some(slots) = self.note(SYNCHRONIZED).and(self.note("slots")) {
             let slots = waiting.among(&slots);
             let _ = writeln!(text, "synchronized_standby_slots = '{slots}'");
         }

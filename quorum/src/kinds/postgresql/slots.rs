@@ -1,6 +1,11 @@
-//! Replication slots. From PostgreSQL 17 on, a standby can keep copies of the primary's failover
-//! slots, for which it needs a slot of its own there. The cluster makes such slots only while there
-//! are failover slots, and drops that of a lost standby, so that it keeps no log.
+//! Replication slots. A standby gets a physical slot on its primary for either of two reasons:
+//!
+//! * Commits can wait for several standbys. PostgreSQL counts senders, not names, so the stale and
+//!   the new sender of a standby that reconnects would confirm a commit twice. A slot admits only
+//!   one sender at a time.
+//! * The primary has failover slots (PostgreSQL 17 and later), which the standby synchronizes.
+//!
+//! The slot of a lost standby is dropped or replaced by an unused one, so it retains no log.
 
 use super::copy::DatabaseCopy;
 use super::links::{name, nodes_in};
@@ -8,11 +13,32 @@ use super::server::Running;
 use crate::kinds::standby::{Site, files};
 use crate::kinds::{Outcome, Trouble};
 use std::collections::BTreeSet;
+use std::path::Path;
 
-const SLOTS: &str = "SELECT slot_name, active, to_jsonb(slots) ->> 'failover' \
-    FROM pg_replication_slots AS slots WHERE NOT temporary;";
+const SLOTS: &str = "SELECT slot_name, \
+    CASE WHEN active THEN 'active' WHEN wal_status IS NULL THEN 'unused' ELSE 'idle' END, \
+    to_jsonb(slots) ->> 'failover' FROM pg_replication_slots AS slots WHERE NOT temporary;";
 /// The fact with the names of a primary's failover slots.
 pub(super) const FAILOVER: &str = "failover_slots";
+/// The note and the fact that a primary has while its standbys are to synchronize failover slots.
+pub(super) const SYNCHRONIZED: &str = "synchronized";
+
+/// The standbys that need a slot in order to be counted only once.
+fn counted_standbys(site: &Site) -> BTreeSet<u8> {
+    let peers = site.peers.iter().filter(|peer| !peer.is_asynchronous);
+    let nodes: BTreeSet<u8> = peers.map(|peer| peer.number).collect();
+    if nodes.len() > 1 {
+        nodes
+    } else {
+        BTreeSet::new()
+    }
+}
+
+/// Whether this entry of `pg_replslot` is the slot of one of the cluster's standbys.
+pub(super) fn is_of_standby(slot: &Path) -> bool {
+    let name = slot.file_name().unwrap_or_default();
+    !nodes_in(&name.to_string_lossy()).is_empty()
+}
 
 impl DatabaseCopy {
     /// The names of the failover slots that would outlast a promotion, with spaces between them.
@@ -46,46 +72,71 @@ impl DatabaseCopy {
         Ok(lacking.map(warning).collect())
     }
 
-    /// Gives the awaited standbys of a primary their slots. Has that changed which have one?
+    /// Creates and drops the slots of a primary's standbys. Returns whether the notes have changed.
     pub(super) fn keep_slots(&mut self, site: &Site, running: &Running) -> Result<bool, Trouble> {
         let rows = self.ask(running, SLOTS)?;
-        let is_needed = rows.iter().any(|row| row.ends_with("|true"));
-        let own = |is_active: &str| -> BTreeSet<u8> {
+        let has_failover_slots = rows.iter().any(|row| row.ends_with("|true"));
+        let [active, idle, unused] = ["active", "idle", "unused"].map(|state| -> BTreeSet<u8> {
             let rows = rows.iter().filter_map(|row| row.split_once('|'));
-            let rows = rows.filter(|(_, rest)| rest.starts_with(is_active));
+            let rows = rows.filter(|(_, rest)| rest.starts_with(state));
             rows.flat_map(|(slot, _)| nodes_in(slot)).collect()
-        };
-        let (active, idle) = (own("t"), own("f"));
-        let mut wanted = &self.setup(site).waiting().awaited() | &active;
-        wanted.retain(|_| is_needed);
-        for slot in (&idle - &wanted).into_iter().map(name) {
-            self.ask(
-                running,
-                &format!("SELECT pg_drop_replication_slot('{slot}');"),
-            )?;
+        });
+        let awaited = self.setup(site).waiting().awaited();
+        let mut wanted = counted_standbys(site);
+        if has_failover_slots {
+            wanted.extend(&awaited | &active);
         }
-        for slot in (&wanted - &(&active | &idle)).into_iter().map(name) {
-            self.ask(
-                running,
-                &format!("SELECT pg_create_physical_replication_slot('{slot}', true);"),
-            )?;
+        let dropped = &(&idle - &(&wanted & &awaited)) | &(&unused - &wanted);
+        for slot in dropped.iter().copied().map(name) {
+            let sql = format!(
+                "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
+                 WHERE slot_name = '{slot}' AND NOT active;"
+            );
+            self.ask(running, &sql)?;
         }
-        let names = Vec::from_iter(wanted.into_iter().map(name)).join(" ");
-        self.setup(site).set("slots", is_needed.then_some(&names))
+        let kept = &active | &(&(&idle | &unused) - &dropped);
+        let mut names = Vec::new();
+        for node in wanted {
+            let (slot, reserves_log) = (name(node), awaited.contains(&node));
+            // The answer has no row if there is no room for the slot.
+            let sql = format!(
+                "SELECT CASE WHEN bool_or(slot_name = '{slot}') THEN 'exists' \
+                 ELSE pg_create_physical_replication_slot('{slot}', {reserves_log})::text END \
+                 FROM pg_replication_slots HAVING bool_or(slot_name = '{slot}') \
+                 OR count(*) < current_setting('max_replication_slots')::int;"
+            );
+            if kept.contains(&node) || !self.ask(running, &sql)?.is_empty() {
+                names.push(slot);
+            }
+        }
+        let setup = self.setup(site);
+        let has_changed = setup.set(SYNCHRONIZED, has_failover_slots.then_some("yes"))?;
+        Ok(setup.set("slots", Some(&names.join(" ")))? || has_changed)
+    }
+
+    /// A warning if `keep_slots` found no room for a slot that a standby needs.
+    pub(super) fn slot_shortage(&self, site: &Site) -> Option<String> {
+        let note = |name| files::read(&self.server.folder.join(name));
+        let mut needed = counted_standbys(site);
+        if note(SYNCHRONIZED).is_some() {
+            needed.extend(self.setup(site).waiting().awaited());
+        }
+        (!needed.is_subset(&nodes_in(&note("slots")?))).then(|| {
+            "has no replication slot left for a standby: raise max_replication_slots".into()
+        })
     }
 
     /// The settings of a standby that has a slot on its primary.
     pub(super) fn slot_settings(&self, site: &Site) -> String {
-        let slots = site
-            .primary()
-            .and_then(|one| one.fact(&self.resource, "slots"));
-        if !nodes_in(slots.unwrap_or_default()).contains(&site.me.number) {
+        let fact = |name| site.primary()?.fact(&self.resource, name);
+        if !nodes_in(fact("slots").unwrap_or_default()).contains(&site.me.number) {
             return String::new();
         }
-        let slot = name(site.me.number);
-        format!(
-            "primary_slot_name = {slot}\nhot_standby_feedback = on\nsync_replication_slots = on\n"
-        )
+        let mut settings = format!("primary_slot_name = {}\n", name(site.me.number));
+        if fact(SYNCHRONIZED) == Some("yes") {
+            settings += "hot_standby_feedback = on\nsync_replication_slots = on\n";
+        }
+        settings
     }
 
     /// Lets a running standby take up or leave its slot. Has that changed its settings?
@@ -101,12 +152,14 @@ impl DatabaseCopy {
         self.setup(site).set("source", Some(&source))
     }
 
-    /// The slots of a former primary have no clients any more, and would keep its log for ever.
-    pub(super) fn drop_slots(&self) -> Outcome {
+    /// Drops the selected slots of a stopped primary. Without clients they would retain its log.
+    pub(super) fn drop_slots(&self, selects: fn(&Path) -> bool) -> Outcome {
         let folder = self.server.file("pg_replslot");
         self.server.as_user(|| {
             for slot in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
-                std::fs::remove_dir_all(slot.path()).map_err(files::at(&folder))?;
+                if selects(&slot.path()) {
+                    std::fs::remove_dir_all(slot.path()).map_err(files::at(&folder))?;
+                }
             }
             Ok(())
         })

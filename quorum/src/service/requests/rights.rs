@@ -89,3 +89,17 @@ const fn operate_group<R: Request>() -> Rule {
 const fn operate<R: Request>() -> Rule {
     (R::METHOD, R::PATH, Need::Operate)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::{ROUTES, RefillCopy, Request, RestoreGroup, StartGroupFrom};
+    use super::Need;
+
+    #[test]
+    fn requests_that_discard_data_need_the_right_to_administer() {
+        for path in [RestoreGroup::PATH, RefillCopy::PATH, StartGroupFrom::PATH] {
+            let route = ROUTES.iter().find(|route| route.path == path).unwrap();
+            assert_eq!(route.need(), Need::Administer, "{path}");
+        }
+    }
+}
