@@ -166,6 +166,14 @@ class Guest:
             monitor.sendall(f"block_resize db {megabytes}M\n".encode())
             until("a larger volume", lambda: os.path.getsize(f"{self.files}.db") == megabytes << 20)
 
+    def throttle_volume(self, bytes_per_second):
+        with socket.socket(socket.AF_UNIX) as monitor:
+            monitor.connect(f"{self.files}.monitor")
+            monitor.sendall(f"block_set_io_throttle db {bytes_per_second} 0 0 0 0 0\n".encode())
+            output = b""
+            while output.count(b"(qemu)") < 2 and (more := monitor.recv(4096)):
+                output += more
+
     def take_power(self):
         if self.process:
             self.process.kill()

@@ -18,6 +18,7 @@ use quorum_core::copies::{Data, Lineage, Link};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// A primary that DRBD has disconnected tries again after this time.
@@ -26,6 +27,8 @@ const CONNECT_AGAIN: Duration = Duration::from_secs(1);
 const RESUMED_WITHIN: Duration = Duration::from_secs(10);
 /// Writes that are suspended for this long make the group unhealthy.
 const SUSPENDED_MAX: Duration = Duration::from_secs(3);
+/// A disk that completes none of its pending requests for this long makes the group unhealthy.
+const DISK_STALL_MAX: Duration = Duration::from_secs(15);
 /// The generations and the size of the volume are read at least this often.
 const READ_EVERY: Duration = Duration::from_secs(5);
 /// The link of a peer that is no node of the group any more.
@@ -40,6 +43,8 @@ pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn 
         resource: place.resource,
         read: None,
         resized_to: None,
+        resizing: None,
+        disk_progress: None,
         kib: None,
         has_searched: false,
         waits_since: None,
@@ -58,6 +63,11 @@ struct MirrorCopy {
     read: Option<(Instant, State, Vec<u64>, Option<u64>)>,
     /// The smaller of the two volumes when the device last took up their room.
     resized_to: Option<u64>,
+    /// A resize waits for pending writes. Those may wait for this copy to answer `fence-peer`, so
+    /// the resize has its own thread.
+    resizing: Option<JoinHandle<Outcome>>,
+    /// The latest [`State::disk_progress`], and when it was first seen.
+    disk_progress: Option<(u64, Instant)>,
     /// The size of the device at the last look.
     kib: Option<u64>,
     /// The metadata was sought at the earlier end of the volume.
@@ -148,11 +158,13 @@ impl MirrorCopy {
     fn read(&mut self, state: State) -> Result<(Vec<u64>, Option<u64>), Trouble> {
         let state = State {
             out_of_sync_kib: 0,
+            disk_progress: None,
             ..state
         };
         let read = self.read.take();
         let read = match read.filter(|(at, then, ..)| *then == state && at.elapsed() < READ_EVERY) {
             Some(read) => read,
+            None if self.is_resizing() => return Err(Trouble("DRBD is resizing".into())),
             None => {
                 let bytes = volume::bytes(&self.device.settings.volume);
                 (Instant::now(), state, self.device.generations()?, bytes)
@@ -162,12 +174,26 @@ impl MirrorCopy {
         Ok((generations.clone(), *bytes))
     }
 
+    /// Other calls of `drbdsetup` would wait for the resize.
+    fn is_resizing(&self) -> bool {
+        self.resizing.as_ref().is_some_and(|one| !one.is_finished())
+    }
+
     fn examine(&mut self, site: &Site, state: &State, sight: &mut Sight) {
         sight.faults.extend(state::helper_fault());
         let since = self.waits_since.take().unwrap_or_else(Instant::now);
         self.waits_since = state.is_suspended.then_some(since);
         if state.is_suspended && since.elapsed() > SUSPENDED_MAX {
             sight.faults.push("its writes are suspended".into());
+        }
+        let progress = state.disk_progress.filter(|_| !state.is_suspended);
+        let unchanged = self.disk_progress.filter(|(old, _)| Some(*old) == progress);
+        self.disk_progress = unchanged.or(progress.map(|count| (count, Instant::now())));
+        if unchanged.is_some_and(|(_, since)| since.elapsed() > DISK_STALL_MAX) {
+            sight.faults.push("its disk does not respond".into());
+        }
+        if sight.data == Data::Failed {
+            sight.flaw = Some("its disk has failed, or DRBD has marked it outdated".into());
         }
         if state.is_primary && state.is_in_sync && state.out_of_sync_kib > 0 {
             let (kib, group) = (state.out_of_sync_kib, &site.group);
@@ -181,6 +207,12 @@ impl MirrorCopy {
 
     /// The device grows when both volumes have.
     fn grow(&mut self, site: &Site, state: &State) -> Outcome {
+        if self.is_resizing() {
+            return Ok(());
+        }
+        if let Some(Ok(outcome)) = self.resizing.take().map(JoinHandle::join) {
+            return outcome;
+        }
         let theirs = self
             .linked(site)
             .and_then(|peer| peer.fact(&self.resource, "bytes"));
@@ -193,7 +225,11 @@ impl MirrorCopy {
         let usable = bytes.saturating_sub(bytes / 32768 + (1 << 20)) / 1024;
         let has_room = self.device.kib().is_some_and(|kib| kib < usable);
         if state.is_in_sync && has_room && self.resized_to.replace(bytes) != Some(bytes) {
-            self.device.resize()?;
+            let device = self.device.clone();
+            let thread = Builder::new()
+                .name("resize".into())
+                .spawn(move || device.resize());
+            self.resizing = Some(thread.map_err(|why| Trouble(why.to_string()))?);
         }
         Ok(())
     }
@@ -244,9 +280,10 @@ impl Standby for MirrorCopy {
                 .links
                 .extend(self.linked(site).map(|peer| (peer.name.clone(), link)));
         }
-        // A failed reading must not keep the loss of the peer from being recorded.
+        // A failed reading must not keep the loss of the peer from being recorded. A device
+        // that was demoted while suspended keeps that flag until its next promotion.
         if data == Data::Whole
-            && !state.is_suspended
+            && !(state.is_suspended && state.is_primary)
             && !is_held
             && let Ok((generations, bytes)) = self.read(state)
         {
@@ -259,7 +296,9 @@ impl Standby for MirrorCopy {
         self.examine(site, &state, &mut sight);
         let size = self.device.kib().filter(|kib| *kib > 0);
         // A resize on the primary also moves the standby's metadata.
-        if std::mem::replace(&mut self.kib, size).is_some_and(|before| Some(before) < size) {
+        if std::mem::replace(&mut self.kib, size).is_some_and(|before| Some(before) < size)
+            && !self.is_resizing()
+        {
             self.device.note_size();
         }
         let size = size.filter(|_| state.is_sync_target);

@@ -35,7 +35,7 @@ const NET_OPTIONS: [&str; 5] = [
 ];
 const DETACHED_WITHIN: Duration = Duration::from_secs(10);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Device {
     pub(super) settings: Settings,
     folder: PathBuf,
@@ -273,7 +273,8 @@ resource {name} {{
         self.resign()
     }
 
-    /// Makes all I/O of a disconnected primary fail, so that whatever has the device open can end.
+    /// Makes further I/O of a disconnected primary fail, so that its users can end. DRBD reports
+    /// success for a suspended write that has already reached the local disk.
     pub(super) fn fail_io(&self) -> Outcome {
         if self.state()?.disk != Disk::Detached {
             self.of_minor("detach", &["--force"])?;

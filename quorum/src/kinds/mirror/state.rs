@@ -31,6 +31,8 @@ pub(super) struct State {
     pub(super) is_sync_target: bool,
     pub(super) is_suspended: bool,
     pub(super) out_of_sync_kib: u64,
+    /// While requests to the local disk are pending: a counter that grows as they complete.
+    pub(super) disk_progress: Option<u64>,
 }
 
 /// The state of this minor, if it exists. It loads the module where that is missing.
@@ -83,6 +85,8 @@ fn parse(text: &str, minor: u16) -> Result<Option<State>, Trouble> {
     let ((role, peer_role), (disk, peer_disk)) = (pair("ro:"), pair("ds:"));
     let flags = line.split_whitespace().next_back().unwrap_or_default();
     let counts = lines.next().unwrap_or_default();
+    let count = |name| field(counts, name).parse::<u64>().unwrap_or_default();
+    let completed = ["dw:", "dr:", "al:", "bm:"].map(count).into_iter();
     Ok(Some(State {
         is_primary: role == "Primary",
         is_peer_primary: peer_role == "Primary",
@@ -99,7 +103,8 @@ fn parse(text: &str, minor: u16) -> Result<Option<State>, Trouble> {
             && peer_disk == "UpToDate",
         is_sync_target: ["SyncTarget", "PausedSyncT"].contains(&connection),
         is_suspended: flags.starts_with('s'),
-        out_of_sync_kib: field(counts, "oos:").parse().unwrap_or_default(),
+        out_of_sync_kib: count("oos:"),
+        disk_progress: (count("lo:") > 0).then(|| completed.fold(0, u64::wrapping_add)),
     }))
 }
 
@@ -117,7 +122,7 @@ mod tests {
 srcversion: 0
  1: cs:Unconfigured
 10: cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----
-    ns:0 nr:8 dw:8 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:4096
+    ns:0 nr:8 dw:8 dr:0 al:8 bm:0 lo:1 pe:0 ua:0 ap:0 ep:1 wo:f oos:4096
 100: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s---d-
     ns:0 nr:0 dw:0 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:0
 ";
@@ -133,6 +138,10 @@ srcversion: 0
             (Disk::Inconsistent, 4096)
         );
         let waiting = state(100).unwrap();
+        assert_eq!(
+            (target.disk_progress, waiting.disk_progress),
+            (Some(16), None)
+        );
         assert!(waiting.is_primary && waiting.is_suspended && waiting.has_network);
         assert!(
             parse("version: 9.3.3 (api:2)\n", 1)
