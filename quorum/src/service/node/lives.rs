@@ -16,6 +16,10 @@ const BOTH_FOR: Duration = Duration::from_secs(1);
 /// It is told again so often while it lasts.
 const TOLD_AGAIN: Duration = Duration::from_secs(600);
 
+/// A known clone replaces the node only after this many times the usual silence, so that a short
+/// stall of either machine does not let it in.
+const CLONE_PATIENCE: u32 = 10;
+
 /// Who speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Voice {
@@ -35,7 +39,7 @@ struct Heard {
     at: Instant,
     from: SocketAddr,
     /// Another life, the first time that it spoke while this one did, and when that is told.
-    other: Option<(Life, Instant)>,
+    other: Option<(Life, Instant, Instant)>,
 }
 
 /// The other nodes.
@@ -76,16 +80,19 @@ impl Lives {
             (heard.at, heard.from) = (at, from);
             return Voice::Known;
         }
-        if at.saturating_since(heard.at) >= self.silent_after {
+        let other = heard.other.filter(|(other, ..)| *other == life);
+        let (_, since, tell_at) = other.unwrap_or((life, at, at + BOTH_FOR));
+        let is_clone = heard.at >= since + self.silent_after;
+        let patience = self.silent_after * if is_clone { CLONE_PATIENCE } else { 1 };
+        if at.saturating_since(heard.at) >= patience {
             *heard = new;
             return Voice::Reborn;
         }
-        let other = heard.other.filter(|(other, _)| *other == life);
-        let (_, tell_at) = *heard.other.insert(other.unwrap_or((life, at + BOTH_FOR)));
+        heard.other = Some((life, since, tell_at));
         if at < tell_at {
             return Voice::Other;
         }
-        heard.other = Some((life, at + TOLD_AGAIN));
+        heard.other = Some((life, since, at + TOLD_AGAIN));
         Voice::Twin(heard.from, from)
     }
 }
@@ -113,7 +120,10 @@ mod tests {
         }
         assert_eq!(hear(1050, 2, there), Voice::Twin(here, there));
         assert_eq!(hear(1150, 2, there), Voice::Other, "it was told");
-        assert_eq!(hear(1350, 2, there), Voice::Reborn, "the first is gone");
-        assert_eq!(hear(1351, 1, here), Voice::Other);
+        assert_eq!(hear(1350, 2, there), Voice::Other, "a short stall");
+        assert_eq!(hear(4000, 2, there), Voice::Reborn, "the first is gone");
+        assert_eq!(hear(4001, 1, here), Voice::Other);
+        assert_eq!(hear(4200, 3, there), Voice::Other);
+        assert_eq!(hear(4300, 3, there), Voice::Reborn, "a restart");
     }
 }

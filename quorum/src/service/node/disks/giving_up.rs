@@ -94,7 +94,11 @@ impl Service {
         }
         // A node that lives is heard by then, and disks that work are taken.
         let listens = self.times.discovery + self.times.turn();
-        if now().saturating_since(self.started) < listens
+        let is_recent = |at| now().saturating_since(at) < listens;
+        // A few missed heartbeats do not show that a node is off.
+        let mut unheard = self.node.others().filter(|other| !other.heard);
+        if is_recent(self.started)
+            || unheard.any(|other| is_recent(other.since))
             || !self.disks.giving_up.answers.is_empty()
         {
             let what = "this machine still listens for the others";
