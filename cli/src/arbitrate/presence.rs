@@ -18,6 +18,9 @@ const BYTES_MAX: u64 = 64 * 1024;
 /// A note may be half written; the other half follows at once.
 const LOOKS: u32 = 5;
 
+/// The pause between two attempts to read or lock a note.
+const PAUSE: Duration = Duration::from_millis(5);
+
 /// What a note says.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Presence {
@@ -70,7 +73,12 @@ impl Note {
             .truncate(false)
             .open(&path)
             .ok()?;
-        file.try_lock().ok()?;
+        // A reader holds the lock for an instant. Another user must not block this call.
+        (0..LOOKS).find(|_| {
+            file.try_lock()
+                .inspect_err(|_| std::thread::sleep(PAUSE))
+                .is_ok()
+        })?;
         let (news, told) = sync_channel(1);
         std::thread::spawn(move || {
             while let Ok(()) = told.recv() {
@@ -99,9 +107,13 @@ fn write(file: &File, presence: &Presence) -> io::Result<()> {
         pid: std::process::id().cast_signed(),
         ..presence.clone()
     };
-    let text = serde_json::to_vec(&presence)?;
+    let mut text = serde_json::to_vec(&presence)?;
+    // Padding keeps the file valid JSON between the write and the truncation.
+    let length = text.len();
+    let before = usize::try_from(file.metadata()?.len().min(BYTES_MAX)).unwrap_or(0);
+    text.resize(length.max(before), b' ');
     file.write_all_at(&text, 0)?;
-    file.set_len(text.len() as u64)
+    file.set_len(length as u64)
 }
 
 /// All that arbitrate on this host, by their disks.
@@ -124,7 +136,7 @@ fn read(path: &Path) -> Option<Presence> {
         if let Ok(presence) = serde_json::from_str(&text) {
             return Some(presence);
         }
-        std::thread::sleep(Duration::from_millis(5));
+        std::thread::sleep(PAUSE);
     }
     None
 }

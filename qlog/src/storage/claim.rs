@@ -13,13 +13,22 @@ use std::io;
 ///
 /// # Errors
 /// `WouldBlock` when another handle has them.
+pub(super) fn lock_bytes(device: &File) -> io::Result<()> {
+    set_lock(device, libc::F_WRLCK)
+}
+
+/// Releases the lock. Closing is not enough while a forked child still has the descriptor.
+pub(super) fn unlock_bytes(device: &File) -> io::Result<()> {
+    set_lock(device, libc::F_UNLCK)
+}
+
 #[expect(
     clippy::cast_possible_truncation,
     reason = "constants of the C library, far below the size of their fields"
 )]
-pub(super) fn lock_bytes(device: &File) -> io::Result<()> {
+fn set_lock(device: &File, kind: libc::c_int) -> io::Result<()> {
     let all = libc::flock {
-        l_type: libc::F_WRLCK as libc::c_short,
+        l_type: kind as libc::c_short,
         l_whence: libc::SEEK_SET as libc::c_short,
         l_start: 0,
         l_len: 0,
@@ -54,6 +63,8 @@ mod tests {
         }
         drop(first);
         lock_bytes(&second).unwrap();
+        unlock_bytes(&second).unwrap();
+        lock_bytes(&open()).unwrap();
         std::fs::remove_file(path).unwrap();
     }
 }

@@ -67,6 +67,14 @@ enum Lock {
     Device(File),
 }
 
+impl Drop for Lock {
+    fn drop(&mut self) {
+        if let Self::Device(file) = self {
+            let _closing_follows = super::claim::unlock_bytes(file);
+        }
+    }
+}
+
 impl FileStorage {
     /// Makes a file of this length, which must not be there, and opens it for writing.
     ///

@@ -52,13 +52,21 @@ fn lists_children() -> bool {
 
 fn listed_children(parent: Pid) -> Vec<Pid> {
     let task = format!("/proc/{parent}/task");
-    let lists = numbers_in(&task)
+    // The children of an exiting thread move to the oldest one, so that is read last.
+    let threads: Vec<i32> = numbers_in(&task).collect();
+    let lists = threads
+        .into_iter()
+        .rev()
         .filter_map(|thread| read_to_string(format!("{task}/{thread}/children")).ok());
     let numbers = lists.flat_map(|list| {
         let numbers = list.split_whitespace().map(str::parse);
         numbers.flatten().collect::<Vec<i32>>()
     });
-    numbers.map(Pid::from_raw).collect()
+    let mut seen = BTreeSet::new();
+    numbers
+        .filter(|pid| seen.insert(*pid))
+        .map(Pid::from_raw)
+        .collect()
 }
 
 /// Every process, by its parent, at this moment: for a kernel that does not list the children of one.

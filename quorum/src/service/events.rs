@@ -258,12 +258,15 @@ impl Reader {
 
     /// Fetches what the files have, up to the first event that is in memory.
     fn read_files(&mut self, first: u64) {
-        for path in [last(&self.shared.folder), self.shared.folder.join(FILE)] {
-            // What cannot be read is not there: the numbers show the gap.
-            let events = read(&path).unwrap_or_default();
-            let wanted = |event: &Event| (self.after + 1..first).contains(&event.number);
-            self.old.extend(events.into_iter().filter(wanted));
-        }
+        // The newer file comes first, so that a rotation between the two reads hides no event. An
+        // unreadable file shows as a gap in the numbers.
+        let newer = read(&self.shared.folder.join(FILE)).unwrap_or_default();
+        let mut older = read(&last(&self.shared.folder)).unwrap_or_default();
+        older.retain(|event| newer.first().is_none_or(|next| event.number < next.number));
+        let wanted = self.after + 1..first;
+        let events = older.into_iter().chain(newer);
+        self.old
+            .extend(events.filter(|event| wanted.contains(&event.number)));
         if self.old.is_empty() {
             self.after = first - 1;
         }

@@ -185,6 +185,9 @@ impl<'a> Leaving<'a> {
                 Err(Errno::EBUSY) => return Ok(false),
                 // It has gone with another one, or is hidden by one.
                 Err(Errno::EINVAL | Errno::ENOENT) if mount.id != own.id => {}
+                // A concurrent stop has unmounted it since the table was read.
+                Err(Errno::EINVAL | Errno::ENOENT)
+                    if mount::table()?.iter().all(|one| one.id != own.id) => {}
                 Err(errno) => {
                     return Err(Trouble(format!(
                         "{} cannot be unmounted: {}",

@@ -33,8 +33,9 @@ const CONNECTIONS_OF_OPERATORS: usize = 32;
 /// A connection that could not be taken is tried again then.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// At the end, answers that the node has given get this long to go out: a request may be what ends the service.
-const LAST_ANSWERS: Duration = Duration::from_millis(20);
+/// At shutdown, the runtime gets this many turns of a millisecond to send the last replies, because
+/// a request may be what stops the service. A stalled thread would use up one longer sleep at once.
+const FINAL_TURNS: u32 = 20;
 
 /// The name of a user may come from a directory on the network. Without it the number does.
 const NAME_TIME: Duration = Duration::from_millis(300);
@@ -106,7 +107,9 @@ impl AdminServer {
                 _dropped = stopped => {}
             }
             drop(listener);
-            tokio::time::sleep(LAST_ANSWERS).await;
+            for _ in 0..FINAL_TURNS {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
         });
         Ok(Self {
             stop: Some(stop),
