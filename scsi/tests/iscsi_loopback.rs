@@ -278,14 +278,14 @@ fn a_command_without_an_answer_ends_at_its_bound_and_the_session_goes_on() {
 
 #[test]
 fn a_late_answer_is_not_taken_for_that_of_the_next_command() {
-    let target = Target::start("at 1 on READ: delay 200ms", "");
+    let target = Target::start("at 1 on READ: delay 2s", "");
     let mut device = target.connect(target.options());
     let read = Cdb::new(&[0x28, 0, 0, 0, 0, 0, 0, 0, 1, 0]).unwrap();
     let mut block = [9; 512];
     let bound = Duration::from_millis(50);
     let given_up = device.execute(&read, Data::In(&mut block), bound);
     assert_eq!(given_up, Err(DeviceError::TimedOut));
-    std::thread::sleep(Duration::from_millis(300));
+    std::thread::sleep(Duration::from_millis(2100));
     assert_eq!(run(&mut device, &TUR), Ok("GOOD".to_owned()));
     assert_eq!(block, [9; 512]);
     let done = device.execute(&read, Data::In(&mut block), BOUND).unwrap();
@@ -303,8 +303,8 @@ fn a_target_that_answers_nothing_is_given_up_and_logged_in_to_again() {
             run_within(&mut device, &TUR, bound),
             Err(DeviceError::TimedOut)
         );
+        assert_eq!(run(&mut device, &RESERVE6), Ok("GOOD".to_owned()));
     }
-    assert_eq!(run(&mut device, &RESERVE6), Ok("GOOD".to_owned()));
 }
 
 #[test]
@@ -328,7 +328,7 @@ fn handles_of_one_session_take_turns() {
     let waits = std::thread::spawn(move || run(&mut slow, &RESERVE6));
     // Until the other one has begun, the session is free.
     let busy = loop {
-        match run_within(&mut hasty, &TUR, Duration::from_millis(20)) {
+        match run_within(&mut hasty, &TUR, Duration::from_millis(1500)) {
             Ok(_) => std::thread::sleep(Duration::from_millis(1)),
             Err(error) => break error,
         }

@@ -5,9 +5,7 @@ use super::world::*;
 use crate::lateness::in_time;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::fs::Permissions;
 use std::io::{Read, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
 /// Decades after any boot.
@@ -75,11 +73,13 @@ fn asked_to_stop_the_command_gets_term_and_may_end_as_it_likes() {
 fn asked_to_stop_between_held_and_owner_the_command_never_ran_and_the_disk_is_given_back() {
     in_time(|| {
         let world = World::new();
-        let mut first = world.start(1, &[], &[]);
+        // The signal has to arrive within the settle time, which is long in this profile.
+        let times = ["--profile=classic"];
+        let mut first = world.start(1, &times, &[]);
         first.until("owner");
         first.signal(Signal::SIGKILL);
         // A disk that was wrested from somebody is held for a while before it is owned.
-        let mut second = world.start(2, &[], &["sh", "-c", "exit 7"]);
+        let mut second = world.start(2, &times, &["sh", "-c", "exit 7"]);
         second.until("held");
         second.signal(Signal::SIGTERM);
         assert_eq!(second.until("stopped")["reason"], "released");
@@ -252,7 +252,7 @@ fn a_keeper_that_is_stopped_does_not_outlast_an_ordinary_stop() {
 fn a_command_that_is_started_from_a_terminal_can_be_typed_into_and_is_not_suspended() {
     let world = World::new();
     let qctl = format!(
-        "{} arbitrate --node=1 --host-files={} '{}' -- sh -c 'read word; kill -TSTP $$; echo got $word'",
+        "{} arbitrate --node=1 --takeover=8s --host-files={} '{}' -- sh -c 'read word; kill -TSTP $$; echo got $word'",
         env!("CARGO_BIN_EXE_qctl"),
         world.directory().display(),
         world.disk(1)
@@ -358,8 +358,7 @@ fn a_command_that_cannot_be_started_gives_the_disk_back() {
         let world = World::new();
         // It looks like a program until it is started.
         let script = world.file("script");
-        std::fs::write(&script, "#!/no/such/interpreter\n").unwrap();
-        std::fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+        test_support::write_script(&script, "#!/no/such/interpreter\n");
         let mut qctl = world.start(1, &[], &[script.to_str().unwrap()]);
         assert_eq!(qctl.until("stopped")["reason"], "released");
         let (code, said) = qctl.end();

@@ -119,6 +119,9 @@ fn a_host_says_which_disks_it_holds_and_hands_one_over_to_the_node_that_is_named
         let mut owner = world.start(1, &["--log=disk"], &["sleep", "1000"]);
         owner.until("command-started");
         let disk = world.disk(1);
+        until("the owner's note", || {
+            (document(&world.disk_verb(&["held"]))["disks"][0]["state"] == "owner").then_some(())
+        });
         // Nobody waits: nothing is stopped.
         let alone = world.disk_verb(&["hand-over", &disk, "--to=2"]);
         assert_eq!(alone.status.code(), Some(105));
@@ -166,7 +169,10 @@ fn the_host_files_variable_confines_an_arbiter() {
         let mut owner = Running::of(arbitrate);
         owner.until("owner");
         assert!(world.file("host/state").is_dir() && world.file("host/run").is_dir());
-        let held = document(&qctl(&["disk", "held"]).output().unwrap());
+        let held = until("the owner's note", || {
+            let held = document(&qctl(&["disk", "held"]).output().unwrap());
+            (held["disks"][0]["state"] == "owner").then_some(held)
+        });
         assert_eq!(held["disks"][0]["pid"], owner.process.id());
     });
 }

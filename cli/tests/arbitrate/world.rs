@@ -11,7 +11,7 @@ pub(crate) struct World(Folder);
 
 impl World {
     pub(crate) fn new() -> Self {
-        Self(Folder::new())
+        Self(Folder::for_quorum_disks())
     }
 
     pub(crate) fn directory(&self) -> &Path {

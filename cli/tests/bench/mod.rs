@@ -1,20 +1,11 @@
 //! `qctl bench` as people run it: what it prints follows its schema, the page stands alone, and a real disk is
 //! safe from it.
 
+use crate::folder::Folder;
 use serde_json::Value;
-use std::path::PathBuf;
 use std::process::{Command, Output};
 
-/// A folder of one test's files.
-struct Folder(PathBuf);
-
 impl Folder {
-    fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("qctl-bench-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-
     fn qctl(&self, args: &[&str]) -> Output {
         Command::new(env!("CARGO_BIN_EXE_qctl"))
             .arg("--json")
@@ -32,12 +23,6 @@ impl Folder {
         let lines = documents(&output);
         assert_eq!(output.status.code(), Some(0), "{said} {lines:#?}");
         lines
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _best_effort = std::fs::remove_dir_all(&self.0);
     }
 }
 
@@ -66,7 +51,7 @@ fn series<'a>(outcome: &'a Value, name: &str) -> &'a Value {
 
 #[test]
 fn a_failover_is_measured_in_every_way_and_makes_a_page() {
-    let folder = Folder::new("failover");
+    let folder = Folder::for_quorum_disks();
     let page = folder.0.join("page.html");
     let args = [
         "bench",
@@ -111,7 +96,7 @@ fn a_failover_is_measured_in_every_way_and_makes_a_page() {
 
 #[test]
 fn an_arbitration_counts_its_commands_and_what_its_defender_costs() {
-    let folder = Folder::new("arbitration");
+    let folder = Folder::for_quorum_disks();
     let lines = folder.lines(&[
         "bench",
         "arbitration",
@@ -149,7 +134,7 @@ fn an_arbitration_counts_its_commands_and_what_its_defender_costs() {
 
 #[test]
 fn the_page_can_be_made_of_the_json_afterwards() {
-    let folder = Folder::new("report");
+    let folder = Folder::for_quorum_disks();
     let output = folder.qctl(&["bench", "disk", "--runs=20"]);
     assert_eq!(documents(&output).len(), 2);
     let (json, html) = (folder.0.join("disk.json"), folder.0.join("disk.html"));
@@ -173,7 +158,7 @@ fn the_page_can_be_made_of_the_json_afterwards() {
 
 #[test]
 fn a_disk_that_is_not_emulated_wants_a_yes_and_nobody_on_it() {
-    let folder = Folder::new("consent");
+    let folder = Folder::for_quorum_disks();
     // For this bench a URL is a real disk, whoever serves it.
     let file = format!("--file={}", folder.0.join("disk").display());
     let mut target = Command::new(env!("CARGO_BIN_EXE_qctl"))
@@ -203,7 +188,7 @@ fn a_disk_that_is_not_emulated_wants_a_yes_and_nobody_on_it() {
     };
     assert_eq!(failover(&[]), Some(107));
     assert_eq!(failover(&["--dry-run"]), Some(0));
-    assert_eq!(failover(&["--yes", "--profile=fast"]), Some(0));
+    assert_eq!(failover(&["--yes"]), Some(0));
     let register = [
         "--initiator=iqn.2026-01.test:x",
         "disk",

@@ -138,6 +138,7 @@ fn one_machine_does_without_the_disk_until_that_is_back() {
     world
         .run("a", &["cluster", "recover", "--no-disk", "--yes"])
         .refused(107, "has its owner");
+    world.until_stored("a");
     world.kill_host("a");
     world.kill_host("b");
     let address = world.silence_disk();

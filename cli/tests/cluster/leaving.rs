@@ -138,11 +138,15 @@ fn a_node_that_left_says_so_and_takes_part_again_when_it_is_started() {
     // The owner of the disk leaves: that is no failure of anybody.
     world.run("a", &["node", "leave"]).done();
     assert!(world.runs_on("web").starts_with("b "));
-    until("the node that left to say so", || {
-        let stop = world.run("a", &["group", "stop", "web"]);
-        let said = stop.document["error"]["message"].as_str()?.to_owned();
-        (said == "this machine has left the cluster alpha").then_some(())
+    until("the node to have left", || {
+        let problems = world.run("a", &["status"]).document["problems"].to_string();
+        problems.contains("this machine has left").then_some(())
     });
+    let stop = world.run("a", &["group", "stop", "web"]);
+    assert_eq!(
+        stop.document["error"]["message"],
+        "this machine has left the cluster alpha"
+    );
     let invited = world.run("a", &["cluster", "invite"]);
     invited.refused(107, "has left");
     let status = world.run("b", &["status"]).document;

@@ -199,6 +199,7 @@ fn a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so() 
         || {
             let world = World::with_networks(&["a", "b"]);
             world.create_witness("a", "web").done();
+            world.until_stored("a");
             world.kill_host("a");
             world.kill_host("b");
             plug("a", &NETWORKS, "down");

@@ -26,6 +26,7 @@ fn nobody_listens_to_a_copy_of_a_machine_and_its_service_runs_once() {
     world.run("a", &["group", "move", "web", "b"]).done();
     let runs = world.runs_on("web");
     assert!(runs.starts_with("b "), "{runs}");
+    world.until_stored("b");
     for folder in ["etc", "state"] {
         copy(&world.file("b").join(folder), &world.file("c").join(folder));
     }

@@ -50,6 +50,7 @@ fn a_cluster_whose_log_is_gone_goes_on_from_one_copy() {
     world.create_witness("a", "web").done();
     run(&["config", "set", "apps/shop/open=yes"]).done();
     run(&["cluster", "recover", "--yes"]).refused(107, "the service of this machine runs");
+    world.until_stored("a");
     world.kill_host("a");
     world.kill_host("b");
     let disk = std::fs::OpenOptions::new()

@@ -7,7 +7,8 @@ use serde_json::json;
 fn noted(world: &World, name: &str) -> String {
     let notes = world.file("notes").display().to_string();
     let script = format!(
-        "echo +{name} >>{notes}; trap \"echo -{name} >>{notes}; exit 0\" TERM; while :; do sleep 0.02; done"
+        "trap \"echo -{name} >>{notes}; exit 0\" TERM; cat /proc/$$/stat >{notes}.{name}; \
+         echo +{name} >>{notes}; while :; do sleep 0.02; done"
     );
     format!("sh -c '{script}'")
 }
@@ -15,6 +16,18 @@ fn noted(world: &World, name: &str) -> String {
 fn notes(world: &World) -> Vec<String> {
     let text = std::fs::read_to_string(world.file("notes")).unwrap_or_default();
     text.lines().map(str::to_owned).collect()
+}
+
+/// The start time and the id of that command's process, which order it among the others.
+fn birth(world: &World, name: &str) -> [u64; 2] {
+    let stat = std::fs::read_to_string(world.file(&format!("notes.{name}"))).unwrap();
+    [21, 0].map(|field| stat.split(' ').nth(field).unwrap().parse().unwrap())
+}
+
+fn until_notes(world: &World, count: usize) {
+    until("the commands' notes", || {
+        (notes(world).len() == count).then_some(())
+    });
 }
 
 fn until_online(world: &World, resource: &str) {
@@ -33,6 +46,7 @@ fn resources_start_and_stop_in_the_order_of_their_needs() {
     let mut create = vec!["group", "create", "web", "--"];
     create.extend(words.iter().map(String::as_str));
     run(&create).done();
+    until_notes(&world, 1);
     let command = format!("command={}", noted(&world, "cache"));
     let add = ["resource", "add", "web.cache", "command", &command];
     let add = [&add[..], &["--needs", "web.service"]].concat();
@@ -45,18 +59,23 @@ fn resources_start_and_stop_in_the_order_of_their_needs() {
     unknown.refused(105, "no resources of the type \"teapot\"");
     run(&["resource", "add", "web.x", "command"]).refused(1, "no parameter \"command\"");
 
+    until_notes(&world, 2);
     run(&["group", "restart", "web"]).done();
-    until("both to run again", || {
-        (notes(&world).len() == 6).then_some(())
-    });
-    let order = [
-        "+service", "+cache", "-cache", "-service", "+service", "+cache",
-    ];
-    assert_eq!(notes(&world), order);
+    until_notes(&world, 6);
+    let mut order = notes(&world);
+    // A command is online as soon as it runs, so the two shells can write in either order.
+    order[4..].sort();
+    assert_eq!(
+        order,
+        [
+            "+service", "+cache", "-cache", "-service", "+cache", "+service"
+        ]
+    );
+    assert!(birth(&world, "service") < birth(&world, "cache"));
 
     // Whoever needs a resource stops with it, and waits for it.
     run(&["resource", "stop", "web.service"]).done();
-    until("both to stop", || (notes(&world).len() == 8).then_some(()));
+    until_notes(&world, 8);
     assert_eq!(notes(&world)[6..], ["-cache", "-service"]);
     run(&["resource", "start", "web.service"]).done();
     until_online(&world, "web.cache");
@@ -213,6 +232,7 @@ fn a_group_whose_monitor_is_killed_starts_again_whole() {
         run(&[&add[..], &["--needs", "web.service"]].concat()).done();
     }
     let started = || std::fs::read(&starts).map_or(0, |text| text.len());
+    until("the first starts", || (started() == 4).then_some(()));
     for _ in 0..3 {
         let before = started();
         world.kill_monitors("a");
@@ -238,6 +258,7 @@ fn a_monitor_of_its_own_takes_only_its_own_resource_with_it() {
     let add = ["resource", "add", "web.apart", "command", &command];
     run(&[&add[..], &["own_monitor=yes"]].concat()).done();
     let started = || std::fs::read(&starts).map_or(0, |text| text.len());
+    until("the first start", || (started() > 0).then_some(()));
     assert_eq!(started(), 1);
     world.kill_own_monitors("a");
     until("it to start again", || (started() == 2).then_some(()));
@@ -260,6 +281,7 @@ fn a_monitor_that_hangs_is_killed_and_named_and_starts_again_with_its_resource()
     let add = ["resource", "add", "db.apart", "command", &command];
     run(&[&add[..], &["own_monitor=yes"]].concat()).done();
     let started = || std::fs::read(&starts).map_or(0, |text| text.len());
+    until("the first start", || (started() > 0).then_some(()));
     assert_eq!(started(), 1);
 
     let mut events = world.watch("a", &["events", "--follow", "--of", "db.apart"]);

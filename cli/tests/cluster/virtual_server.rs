@@ -39,15 +39,23 @@ fn an_address_moves_with_its_group() {
         let created = run(&[&create[..], &["--", "sh", "-c", &script]].concat()).done();
         assert_eq!(created["result"], "web is online on a");
         assert!(has_address());
+        let until_starts = |count| {
+            until("the command's note", || {
+                (std::fs::read_to_string(&notes).ok()?.lines().count() >= count).then_some(())
+            });
+        };
+        until_starts(1);
 
         let moved = run(&["group", "move", "web", "b"]).done();
         assert_eq!(moved["result"], "web is online on b");
         assert!(has_address());
+        until_starts(2);
         assert_eq!(std::fs::read_to_string(&notes).unwrap(), "a\nb\n");
 
         // Somebody takes it away: it comes back, and the command runs on.
         run(&["resource", "set", "web.address", "looks_alive_s=1"]).done();
         run(&["group", "restart", "web"]).done();
+        until_starts(3);
         shell("ip address delete 10.9.0.50/32 dev lan");
         until("the address to come back", || has_address().then_some(()));
 

@@ -1,16 +1,30 @@
 //! A folder of one test's files, gone with the test.
 
-use std::path::PathBuf;
+use nix::sys::statvfs::{FsFlags, statvfs};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 pub(crate) struct Folder(pub(crate) PathBuf);
 
 impl Folder {
+    /// A folder in `CLUSTER_TESTS_DIR`, or else in memory if possible. On a busy disk a flush
+    /// outlasts an owner's time limit, and most tests do not expect the new term that follows.
+    pub(crate) fn for_quorum_disks() -> Self {
+        let chosen = std::env::var_os("CLUSTER_TESTS_DIR").map(PathBuf::from);
+        chosen
+            .or_else(memory)
+            .map_or_else(Self::new, |parent| Self::below(&parent))
+    }
+
     pub(crate) fn new() -> Self {
+        Self::below(&std::env::temp_dir())
+    }
+
+    fn below(parent: &Path) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("qctl-test-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let path = parent.join(name);
         std::fs::create_dir_all(&path).unwrap();
         Self(path)
     }
@@ -18,6 +32,18 @@ impl Folder {
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
+}
+
+/// `/dev/shm`, if it has room for the tests and programs can run from it.
+fn memory() -> Option<PathBuf> {
+    const ROOM: u128 = 2 << 30;
+    let path = Path::new("/dev/shm");
+    let usage = statvfs(path).ok()?;
+    let free = u128::from(usage.blocks_available()) * u128::from(usage.fragment_size());
+    let is_restricted = usage
+        .flags()
+        .intersects(FsFlags::ST_NOEXEC | FsFlags::ST_RDONLY);
+    (free >= ROOM && !is_restricted).then(|| path.to_owned())
 }
 
 impl Drop for Folder {

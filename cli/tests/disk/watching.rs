@@ -3,7 +3,7 @@
 use super::world::World;
 use crate::shown::Shown as _;
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Lines};
+use std::io::{BufRead, BufReader, Lines, Write as _};
 use std::process::{Child, ChildStdout, Stdio};
 
 struct Watch {
@@ -126,14 +126,15 @@ fn a_path_that_fails_is_an_event_and_not_the_end() {
 #[test]
 fn it_ends_when_nobody_reads_any_more() {
     let world = World::with_disk();
+    let (reader, mut writer) = std::io::pipe().unwrap();
     let mut child = world
         .qctl("--json disk watch emu:q?nexus=w --interval 20ms")
-        .stdout(Stdio::piped())
+        .stdout(writer.try_clone().unwrap())
         .spawn()
         .unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    lines.next().unwrap().unwrap();
-    drop(lines);
+    BufReader::new(reader).lines().next().unwrap().unwrap();
+    // A child that another test has just forked may still hold the reading end.
+    crate::running::until("the pipe to close", || writer.write(b"\n").err());
     assert_eq!(world.code("disk pr register emu:q?nexus=a --key 0xa"), 0);
     assert_eq!(child.wait().unwrap().code(), Some(0));
 }

@@ -13,7 +13,7 @@ pub(crate) struct Hosts(Folder);
 
 impl Hosts {
     pub(crate) fn new() -> Self {
-        Self(Folder::new())
+        Self(Folder::for_quorum_disks())
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A host that answers for an address, and takes its time: the interface, the address, and the seconds.
 const ANSWERS_LATE: &str = r#"
-import socket, struct, sys, time
+import os, socket, struct, sys, time
 name, address, late = sys.argv[1], sys.argv[2], float(sys.argv[3])
 wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
 wire.bind((name, 0))
@@ -22,6 +22,8 @@ if ":" in address:
 else:
     wanted = socket.inet_aton(address)
 print("ready", flush=True)
+while not os.path.exists(sys.argv[4]):
+    time.sleep(0.005)
 while True:
     frame = wire.recv(2048)
     kind, asks = frame[12:14].hex(), frame[20:22] == bytes([0, 1])
@@ -334,7 +336,11 @@ fn who_answers_late_keeps_the_address_and_the_next_start_waits_for_it() {
         for address in ["10.0.0.50", "fd00::50"] {
             let ready = folder.path().join("ready");
             let ready = ready.display();
-            let _late = client.begins(&format!("python3 {program} wire {address} 0.15 >{ready}"));
+            let started = folder.path().join(address);
+            let _late = client.begins(&format!(
+                "python3 {program} wire {address} 0.15 {} >{ready}",
+                started.display()
+            ));
             until("it answers", || folder.read("ready").contains("ready"));
             let prefix = if address.contains(':') { 64 } else { 24 };
             let mut resource = resource(&format!("{address}/{prefix}"));
@@ -343,6 +349,7 @@ fn who_answers_late_keeps_the_address_and_the_next_start_waits_for_it() {
             resource.listen(Arc::new(move || bell.store(true, Ordering::SeqCst)));
             // Nobody has said anything in time.
             resource.start(&mut quietly).unwrap();
+            std::fs::write(&started, "").unwrap();
             until("it is heard", || rung.load(Ordering::SeqCst));
             let why = trouble(resource.check(false));
             assert!(why.contains("is in use") && why.contains(&holder), "{why}");

@@ -13,7 +13,6 @@ mod program;
 
 use quorum::kinds::{Kind, Outcome, Place, Trouble};
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
@@ -80,8 +79,7 @@ impl Folder {
     fn program(&self, name: &str, text: &str) -> String {
         let path = self.0.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(&path, text).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        test_support::write_script(&path, text);
         path.display().to_string()
     }
 

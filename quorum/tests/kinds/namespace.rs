@@ -104,6 +104,10 @@ impl Neighbour {
             "ip link add {name} type veth peer name wire netns {pid}; ip link set {name} up; ip link set lo up"
         ));
         neighbour.does("ip link set wire up");
+        super::until("the link is up", || {
+            host(&format!("ip link show {name}")).contains("state UP")
+                && neighbour.does("ip link show wire").contains("state UP")
+        });
         neighbour
     }
 

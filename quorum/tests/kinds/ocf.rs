@@ -110,7 +110,7 @@ fn one_whose_demotion_hangs_is_stopped_all_the_same() {
     let folder = Folder::new();
     let hangs = [
         ("promotable", "true"),
-        ("demote-timeout", "300ms"),
+        ("demote-timeout", "3s"),
         ("does", "if [ $1 = demote ]; then sleep 600; fi"),
     ];
     let mut thing = thing(&folder, &hangs);

@@ -63,6 +63,9 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
 
     kill(&process);
     until("its end is noticed", || service.check(false).is_err());
+    until("it has failed", || {
+        systemctl(&["is-active", "part@1"]) == "failed"
+    });
     let why = service.check(false).unwrap_err().to_string();
     assert!(
         why.starts_with("part@1.service is failed (signal)"),

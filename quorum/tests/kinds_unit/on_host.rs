@@ -134,6 +134,9 @@ fn a_service_runs_under_the_cluster_alone() {
         .status()
         .unwrap();
     until("its end is noticed", || service.check(false).is_err());
+    until("it has failed", || {
+        systemctl(&["is-active", "beats@sales"]) == "failed"
+    });
     let why = service.check(false).unwrap_err().to_string();
     assert!(
         why.starts_with("beats@sales.service is failed (signal)"),

@@ -1,6 +1,7 @@
 //! Administration over a Unix socket.
 
 use super::{Folder, Seen};
+use nix::sys::stat::{Mode, SFlag, mknod};
 use quorum::service::admin::{
     AdminClient, AdminError, AdminServer, AdminSettings, Ask, Outcome, Problem, Verb,
 };
@@ -188,7 +189,8 @@ fn without_a_service_the_client_says_so_and_a_left_over_socket_is_replaced() {
         assert!(matches!(error, AdminError::NotRunning(_)), "{error:?}");
     };
     not_running();
-    drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
+    // A real listener could stay open in a child that another test has forked.
+    mknod(&socket, SFlag::S_IFSOCK, Mode::S_IRWXU, 0).unwrap();
     assert!(socket.exists(), "as after a crash");
     not_running();
     let start = || AdminServer::start(settings(socket.clone()), |ask| ask.reply.answer(1));

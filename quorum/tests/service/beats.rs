@@ -247,13 +247,20 @@ fn a_network_that_was_cut_is_told_and_works_again_when_it_is_whole() {
     b.beats
         .set_peers(Peers::from([(NodeNumber(1), to_a)]))
         .unwrap();
+    // A stalled relay adds reports, so only the latest one counts.
+    let is_report = |event: &BeatEvent| matches!(event, BeatEvent::Network { .. });
+    let until_reported = |state: bool| {
+        a.seen.wait("the network's state", |events| {
+            events.retain(is_report);
+            works(state, network.address)(events.last()?).then_some(())
+        });
+    };
     for _ in 0..3 {
-        a.seen.wait_for("the network", works(true, network.address));
+        until_reported(true);
         a.hears(2, b"b");
         b.hears(1, b"a");
         network.is_cut.store(true, Ordering::Relaxed);
-        a.seen.wait_for("the cut", works(false, network.address));
-        a.forget();
+        until_reported(false);
         b.forget();
         network.is_cut.store(false, Ordering::Relaxed);
     }

@@ -6,6 +6,8 @@ mod layout;
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
+use std::path::Path;
+use std::process::Command;
 
 /// Begins the message of a failure that only says that something did not happen in time. A busy
 /// machine can cause such a failure, so `.ci/tests` may repeat the test. It repeats no other.
@@ -60,6 +62,19 @@ pub fn record_repeat(description: &str) {
     let file = OpenOptions::new().create(true).append(true).open(path);
     file.and_then(|mut file| file.write_all(line.as_bytes()))
         .expect("QCTL_TESTS_REPEATS names a writable file");
+}
+
+/// Writes an executable script from a child process. If this process opened the file, a concurrent
+/// fork would inherit the descriptor, and running the script would fail with `ETXTBSY`.
+///
+/// # Panics
+/// If the file cannot be written.
+pub fn write_script(path: &Path, text: &str) {
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", r#"printf %s "$0" >"$1" && chmod 755 "$1""#, text])
+        .arg(path);
+    assert!(shell.status().is_ok_and(|status| status.success()));
 }
 
 /// The number in `QCTL_TESTS_SEED` if that is set, and otherwise `fixed`.

@@ -303,7 +303,7 @@ fn each_thread_has_its_companion_until_its_last_command_is_back() {
     assert_eq!(answer(&mut way, &Verb::ReadState), timed_out());
     drop(free);
     assert_eq!(
-        answer(&mut way, &Verb::ReadState),
+        way.perform(&Verb::ReadState, LONG).answer,
         Answer::Done(Reply::Good)
     );
     let (first, second) = (is_made.recv().unwrap(), is_made.recv().unwrap());

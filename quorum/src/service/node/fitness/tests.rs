@@ -2,11 +2,12 @@ use super::files::Files;
 use super::{Fitness, parts};
 use crate::kinds::Place;
 use crate::kinds::address::Changes;
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::net::if_::InterfaceFlags;
 use nix::sched::{CloneFlags, unshare};
 use quorum_core::database::{Database, Effect, Value};
 use quorum_core::views::Views;
-use std::fs::{Permissions, create_dir, remove_dir_all, write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::{create_dir, remove_dir_all, write};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::channel;
@@ -117,6 +118,13 @@ fn a_node_is_fit_again_when_its_link_is_back() {
         let changes = Changes::listen().unwrap();
         ip("link set far up");
         assert!(changes.wait(PATIENCE));
+        // The kernel reports the link of `near` in a later message.
+        let has_link = |one: InterfaceAddress| {
+            one.interface_name == "near" && one.flags.contains(InterfaceFlags::IFF_RUNNING)
+        };
+        while !getifaddrs().unwrap().any(has_link) {
+            assert!(changes.wait(PATIENCE));
+        }
         fitness.of_networks()();
         assert!(told.recv_timeout(PATIENCE).unwrap().is_empty());
         nix::Result::Ok(())
@@ -145,8 +153,7 @@ fn a_node_is_fit_as_soon_as_what_was_missing_is_there() {
     assert!(unfit["web"].starts_with("site: "), "{unfit:?}");
     // It says that it knows no such action, and takes any parameter then.
     let ready = folder.join("ready");
-    write(&ready, "#!/bin/sh\nexit 3\n").unwrap();
-    std::fs::set_permissions(&ready, Permissions::from_mode(0o755)).unwrap();
+    test_support::write_script(&ready, "#!/bin/sh\nexit 3\n");
     std::fs::rename(ready, program).unwrap();
     assert!(told.recv_timeout(PATIENCE).unwrap().is_empty());
     remove_dir_all(folder).unwrap();

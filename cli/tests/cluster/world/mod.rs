@@ -1,0 +1,390 @@
+//! A quorum disk, the hosts around it, and the commands that a test runs on them.
+
+mod host_faults;
+mod output;
+mod processes;
+mod target;
+
+pub(crate) use output::Said;
+pub(crate) use target::Target;
+
+use crate::folder::Folder;
+use crate::namespace::shell;
+use crate::schema::hold_to_schema;
+use nix::unistd::Pid;
+use output::said;
+use quorum::service::store;
+use quorum_core::ids::Position;
+use serde_json::Value;
+use std::io::{BufRead, BufReader, Write};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::{Duration, Instant};
+use test_support::{NO_PROGRESS, SAFETY_VIOLATION};
+
+/// Nothing that these tests wait for takes a tenth of it on an idle host.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Every host that a test may have.
+const HOSTS: [&str; 3] = ["a", "b", "c"];
+
+pub(crate) struct World {
+    folder: Folder,
+    target: Option<Target>,
+    pub(crate) disk: String,
+    number: u8,
+    /// Each host has a network namespace of its name, and addresses in these networks.
+    networks: &'static [&'static str],
+    /// The groups that record where they run.
+    workloads: Mutex<Vec<String>>,
+}
+
+impl World {
+    /// A disk, and hosts without a cluster.
+    pub(crate) fn new() -> Self {
+        Self::listening("127.0.0.1:0")
+    }
+
+    fn listening(address: &str) -> Self {
+        static NUMBER: AtomicU8 = AtomicU8::new(0);
+        let folder = Folder::for_quorum_disks();
+        let target = Target::serve(&folder.file("disk"), address);
+        Self {
+            folder,
+            disk: target.disk.clone(),
+            target: Some(target),
+            number: NUMBER.fetch_add(1, Ordering::Relaxed),
+            networks: &[],
+            workloads: Mutex::default(),
+        }
+    }
+
+    /// The same, in a network namespace: the hosts meet in 10.9.0.0/24 (lan) and 10.7.0.0/24 (heart), and the disk is in a third
+    /// network (san). The other end of each cable is here, and called `a-lan`.
+    pub(crate) fn with_networks(hosts: &[&str]) -> Self {
+        shell("mount -t tmpfs tmpfs /run; ip link set lo up");
+        for (network, prefix) in [("lan", "10.9.0"), ("heart", "10.7.0"), ("san", "10.8.0")] {
+            shell(&format!(
+                "ip link add {network} type bridge; ip address add {prefix}.254/24 dev {network}; ip link set {network} up"
+            ));
+            for (place, host) in HOSTS.iter().enumerate() {
+                let last = place + 1;
+                shell(&format!(
+                    "[ -e /run/netns/{host} ] || {{ ip netns add {host}; ip -n {host} link set lo up; }}; \
+                     ip link add {host}-{network} type veth peer name {network} netns {host}; \
+                     ip link set {host}-{network} master {network} up; \
+                     ip -n {host} address add {prefix}.{last}/24 dev {network}; ip -n {host} link set {network} up"
+                ));
+            }
+        }
+        let mut world = Self::listening("10.8.0.254:0");
+        world.networks = &["10.9.0", "10.7.0"];
+        world.begin(hosts);
+        world
+    }
+
+    /// A cluster of these hosts, the first one its maker.
+    pub(crate) fn cluster(hosts: &[&str]) -> Self {
+        let world = Self::new();
+        world.begin(hosts);
+        world
+    }
+
+    fn begin(&self, hosts: &[&str]) {
+        let (first, others) = hosts.split_first().unwrap();
+        let created = self.create(first, "alpha").done();
+        assert_eq!(created["cluster"], "alpha");
+        for host in others {
+            let joined = self.join(host, host, &self.invite(first, &[])).done();
+            assert_eq!(joined["node"], *host);
+        }
+    }
+
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.folder.file(name)
+    }
+
+    /// A loopback address that no other host of these tests has.
+    pub(crate) fn address(&self, host: &str) -> String {
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let place = HOSTS.iter().position(|one| *one == host).unwrap();
+        let worlds = 254 / HOSTS.len();
+        let number = usize::from(self.number);
+        let last = 1 + number % worlds * HOSTS.len() + place;
+        // When the last byte is used up, the addresses go on far from those of neighbouring processes.
+        let high = (usize::from(high) + number / worlds * 64) % 255;
+        format!("127.{high}.{low}.{last}:47000")
+    }
+
+    fn qctl(&self, host: &str, args: &[&str]) -> Command {
+        // One that was upgraded has a program of its own.
+        let upgraded = self.programs(host).join("qctl");
+        let program = if upgraded.exists() {
+            upgraded
+        } else {
+            env!("CARGO_BIN_EXE_qctl").into()
+        };
+        let mut command = if self.networks.is_empty() {
+            Command::new(program)
+        } else {
+            let mut command = Command::new("nsenter");
+            command.arg(format!("--net=/run/netns/{host}"));
+            command.arg(program);
+            command
+        };
+        let mut folders = vec![self.programs(host)];
+        folders.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
+        command
+            .arg("--json")
+            .args(args)
+            .env("PATH", std::env::join_paths(folders).unwrap())
+            .env("QCTL_HOST_FILES", self.file(host))
+            .env("QCTL_INITIATOR", format!("iqn.2026-01.test:{host}"))
+            .env_remove("QCTL_CHAP_FILE")
+            .env_remove("NOTIFY_SOCKET")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let clock = self.clock(host);
+        if clock.exists() {
+            command.env("LD_PRELOAD", clock);
+        }
+        command
+    }
+
+    /// The library that gives this host a wall clock of its own, if it has one.
+    fn clock(&self, host: &str) -> PathBuf {
+        self.file(&format!("{host}-clock.so"))
+    }
+
+    /// The service of this host, until this is dropped.
+    pub(crate) fn serve(&self, host: &str) -> Watch {
+        self.watch(host, &["serve"])
+    }
+
+    /// The quorum disk does not answer from now on. The address is what brings it back.
+    pub(crate) fn silence_disk(&mut self) -> String {
+        let target = self.target.take().unwrap();
+        target.address().to_owned()
+    }
+
+    /// It answers again.
+    pub(crate) fn bring_disk_back(&mut self, address: &str) {
+        self.target = Some(Target::serve(&self.file("disk"), address));
+    }
+
+    /// Another disk that every host sees.
+    pub(crate) fn another_disk(&self, name: &str) -> Target {
+        Target::serve(&self.file(name), "127.0.0.1:0")
+    }
+
+    /// Waits until the journal of this host has an event with these words, and gives its text.
+    pub(crate) fn hears(&self, host: &str, words: &str) -> String {
+        let mut events = self.watch(host, &["events", "--follow"]);
+        loop {
+            let event = events.next();
+            let text = event["text"].as_str().unwrap();
+            if text.contains(words) {
+                return text.to_owned();
+            }
+        }
+    }
+
+    /// Waits until this host's database file has everything that its service knows now.
+    pub(crate) fn until_stored(&self, host: &str) {
+        let status = self.run(host, &["status"]).document;
+        let known: Position = status["position"].as_str().unwrap().parse().unwrap();
+        until("the replica to be in its file", || {
+            let bytes = std::fs::read(self.file(host).join("state/database")).ok()?;
+            (store::read(&bytes, None).ok()?.position() >= known).then_some(())
+        });
+    }
+
+    /// `qctl --json ARGS` on this host, to its end. What it prints is held to its schema.
+    pub(crate) fn run(&self, host: &str, args: &[&str]) -> Said {
+        said(&self.qctl(host, args).output().unwrap())
+    }
+
+    pub(crate) fn create(&self, host: &str, cluster: &str) -> Said {
+        let disk = self.disk.as_str();
+        let args = [
+            "cluster", "create", cluster, "--disk", disk, "--name", host, "--yes",
+        ];
+        let addresses = self.addresses(host);
+        let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
+        self.run(host, &[&args[..], &addresses].concat())
+    }
+
+    /// What says where a host listens.
+    fn addresses(&self, host: &str) -> Vec<String> {
+        let place = HOSTS.iter().position(|one| *one == host).unwrap() + 1;
+        let networks = self.networks.iter();
+        let mut addresses: Vec<String> = networks
+            .map(|prefix| format!("--address={prefix}.{place}"))
+            .collect();
+        if addresses.is_empty() {
+            addresses.push(format!("--address={}", self.address(host)));
+        }
+        addresses
+    }
+
+    pub(crate) fn invite(&self, host: &str, args: &[&str]) -> String {
+        let args = [&["cluster", "invite"], args].concat();
+        let invited = self.run(host, &args).done();
+        invited["token"].as_str().unwrap().to_owned()
+    }
+
+    /// This host joins under this name.
+    pub(crate) fn join(&self, host: &str, name: &str, token: &str) -> Said {
+        self.join_by(host, name, token, &self.addresses(host))
+    }
+
+    pub(crate) fn join_at(&self, host: &str, name: &str, token: &str, address: &str) -> Said {
+        self.join_by(host, name, token, &[format!("--address={address}")])
+    }
+
+    pub(crate) fn join_by(
+        &self,
+        host: &str,
+        name: &str,
+        token: &str,
+        addresses: &[String],
+    ) -> Said {
+        let args = ["cluster", "join", "--name", name];
+        let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
+        self.run_with_token(host, &[&args[..], &addresses].concat(), token)
+    }
+
+    /// As [`Self::run`], with this token on standard input.
+    pub(crate) fn run_with_token(&self, host: &str, args: &[&str], token: &str) -> Said {
+        let mut join = self.qctl(host, args);
+        let mut join = join.stdin(Stdio::piped()).spawn().unwrap();
+        // Whoever refuses its arguments may not have read it.
+        let _ended = writeln!(join.stdin.take().unwrap(), "{token}");
+        said(&join.wait_with_output().unwrap())
+    }
+
+    /// A group that writes into a file who runs it, over and over.
+    pub(crate) fn create_witness(&self, host: &str, group: &str) -> Said {
+        self.workloads.lock().unwrap().push(group.to_owned());
+        let script = format!(
+            "while :; do echo \"$QCTL_NODE $$\" >> {}; sleep 0.01; done",
+            self.file(group).display()
+        );
+        self.run(host, &["group", "create", group, "--", "sh", "-c", &script])
+    }
+
+    /// Who has run the group, one behind the other, each as its node and its process.
+    pub(crate) fn instances(&self, group: &str) -> Vec<String> {
+        let text = std::fs::read_to_string(self.file(group)).unwrap_or_default();
+        let whole = text.rfind('\n').map_or("", |end| &text[..end]);
+        let mut instances: Vec<String> = whole.lines().map(str::to_owned).collect();
+        instances.dedup();
+        instances
+    }
+
+    /// A test may have waited in vain because a group ran twice. CI must not repeat that test.
+    fn report_overlaps(&self) {
+        for group in self.workloads.lock().unwrap().iter() {
+            let instances = self.instances(group);
+            let distinct: std::collections::BTreeSet<&String> = instances.iter().collect();
+            if distinct.len() < instances.len() {
+                let report = format!("{SAFETY_VIOLATION}: {group} ran twice at once: {distinct:?}");
+                test_support::print_uncaptured(&report);
+            }
+        }
+    }
+
+    /// The folder of programs that this host has for itself.
+    fn programs(&self, host: &str) -> PathBuf {
+        self.file(host).join("bin")
+    }
+
+    /// A program that runs for ever, on this host only.
+    pub(crate) fn program(&self, host: &str, name: &str) {
+        let folder = self.programs(host);
+        std::fs::create_dir_all(&folder).unwrap();
+        std::os::unix::fs::symlink("/bin/sh", folder.join(name)).unwrap();
+    }
+
+    /// Puts another file of `qctl` in place, and starts the service from it.
+    pub(crate) fn upgrade(&self, host: &str) -> Watch {
+        let folder = self.programs(host);
+        std::fs::create_dir_all(&folder).unwrap();
+        // If this process wrote the file, a child of another test could inherit it: ETXTBSY.
+        let mut copy = Command::new("cp");
+        copy.arg(env!("CARGO_BIN_EXE_qctl"))
+            .arg(folder.join("qctl"));
+        assert!(copy.status().unwrap().success());
+        self.kill_service(host);
+        let service = self.serve(host);
+        let new = Pid::from_raw(service.process.id().cast_signed());
+        until("the new service to answer", || {
+            self.service(host).filter(|one| *one == new)
+        });
+        service
+    }
+
+    /// A `qctl` that prints one document after the other.
+    pub(crate) fn watch(&self, host: &str, args: &[&str]) -> Watch {
+        let mut process = self.qctl(host, args).spawn().unwrap();
+        let stdout = process.stdout.take().unwrap();
+        let (sender, lines) = sync_channel(0);
+        std::thread::spawn(move || {
+            let mut all = BufReader::new(stdout).lines().map_while(Result::ok);
+            all.try_for_each(|line| sender.send(line))
+        });
+        Watch { process, lines }
+    }
+
+    /// Waits until the group writes more, and tells who writes.
+    pub(crate) fn runs_on(&self, group: &str) -> String {
+        let length = || std::fs::metadata(self.file(group)).map_or(0, |file| file.len());
+        let before = length();
+        until("the group to run", || {
+            (length() > before + 100).then_some(())
+        });
+        self.instances(group).pop().unwrap()
+    }
+}
+
+/// A `qctl` that goes on, until this is dropped.
+pub(crate) struct Watch {
+    process: Child,
+    lines: Receiver<String>,
+}
+
+impl Watch {
+    /// Waits for the next document, and holds it to its schema.
+    pub(crate) fn next(&mut self) -> Value {
+        let line = self.lines.recv_timeout(PATIENCE).expect(NO_PROGRESS);
+        let document = serde_json::from_str(&line).unwrap();
+        hold_to_schema(&document);
+        document
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        let _gone = self.process.kill();
+        let _ended = self.process.wait();
+    }
+}
+
+/// Looks until there is something to see.
+pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(seen) = look() {
+            return seen;
+        }
+        assert!(
+            began.elapsed() < PATIENCE,
+            "{NO_PROGRESS}: waited for {what} in vain"
+        );
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}

@@ -1,0 +1,57 @@
+//! The exit code and the JSON document of a finished command.
+
+use crate::schema::hold_to_schema;
+use serde_json::Value;
+use std::process::Output;
+use test_support::NO_PROGRESS;
+
+/// What `qctl --json` has said.
+#[derive(Debug)]
+pub(crate) struct Said {
+    pub(crate) code: i32,
+    pub(crate) document: Value,
+}
+
+impl Said {
+    /// The document of a command that has done what it was to do.
+    #[track_caller]
+    pub(crate) fn done(self) -> Value {
+        // A busy machine can delay a command, but it cannot explain a refusal.
+        let is_refused = [1, 105, 107].contains(&self.code);
+        assert!(!is_refused, "refused: {:#}", self.document);
+        assert!(
+            self.code == 0,
+            "{NO_PROGRESS}: exit code {}: {:#}",
+            self.code,
+            self.document
+        );
+        self.document
+    }
+
+    /// The group was created with a command that exits at once. `group create` sees that failure
+    /// only if it is reported within 300 ms of the start, so the caller has to wait for it.
+    #[track_caller]
+    pub(crate) fn created_a_failing_group(&self) {
+        assert!([0, 36].contains(&self.code), "{:#}", self.document);
+    }
+
+    /// Refused with this code, a message with these words, and a next step.
+    #[track_caller]
+    pub(crate) fn refused(&self, code: i32, words: &str) {
+        let error = &self.document["error"];
+        let message = error["message"].as_str().unwrap_or_default();
+        assert_eq!(self.code, code, "{:#}", self.document);
+        assert!(message.contains(words), "{:#}", self.document);
+        assert_eq!(error["outcome"], "none", "{:#}", self.document);
+    }
+}
+
+pub(super) fn said(output: &Output) -> Said {
+    let document = serde_json::from_slice(&output.stdout).unwrap_or_else(|why| {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        panic!("{why}: {output:?}: {stderr}")
+    });
+    hold_to_schema(&document);
+    let code = output.status.code().unwrap();
+    Said { code, document }
+}

@@ -1,0 +1,174 @@
+//! Finds, signals and kills the processes of a test's hosts.
+
+use super::{HOSTS, World, until};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use nix::unistd::Pid;
+use quorum::keeper::Cgroup;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+impl World {
+    /// The program that keeps this group.
+    pub(crate) fn keeper_of(&self, group: &str) -> PathBuf {
+        let instance = self.runs_on(group);
+        let process = instance.split(' ').nth(1).unwrap().parse().unwrap();
+        let (_, keeper) = standing(Pid::from_raw(process)).unwrap();
+        std::fs::read_link(format!("/proc/{keeper}/exe")).unwrap()
+    }
+
+    /// The service of this host.
+    pub(crate) fn service(&self, host: &str) -> Option<Pid> {
+        listener(&self.file(host).join("run/qctl.sock"))
+    }
+
+    /// Kills these processes, which this world has started, and waits until they are gone.
+    fn kill(processes: &[Pid]) {
+        for process in processes {
+            // It may have ended with the one before.
+            let _gone = kill(*process, Signal::SIGKILL);
+        }
+        for process in processes {
+            until("a killed process to be gone", || {
+                is_gone(*process).then_some(())
+            });
+        }
+    }
+
+    /// Kills the service alone.
+    pub(crate) fn kill_service(&self, host: &str) {
+        Self::kill(&[self.service(host).unwrap()]);
+    }
+
+    /// Kills everything that runs on this host, as a power cut would.
+    pub(crate) fn kill_host(&self, host: &str) {
+        let mut processes: Vec<Pid> = self.service(host).into_iter().collect();
+        processes.extend(listener(&self.file(host).join("run/witness/witness.sock")));
+        for monitor in self.monitors(host).iter().filter_map(|one| listener(one)) {
+            processes.push(monitor);
+            processes.extend(below(monitor));
+        }
+        Self::kill(&processes);
+    }
+
+    /// The monitors that keep one resource each.
+    fn own_monitors(&self, host: &str) -> Vec<Pid> {
+        let own = self.monitors(host);
+        let own = own.iter().filter(|one| !one.ends_with("monitor.sock"));
+        let own: Vec<Pid> = own.filter_map(|one| listener(one)).collect();
+        assert!(!own.is_empty());
+        own
+    }
+
+    /// Kills them.
+    pub(crate) fn kill_own_monitors(&self, host: &str) {
+        Self::kill(&self.own_monitors(host));
+    }
+
+    /// Kills all monitors of this host, and nothing else.
+    pub(crate) fn kill_monitors(&self, host: &str) {
+        let sockets = self.monitors(host);
+        let monitors: Vec<Pid> = sockets.iter().filter_map(|one| listener(one)).collect();
+        assert!(!monitors.is_empty());
+        Self::kill(&monitors);
+    }
+
+    /// They stand still from now on, as a process does that hangs.
+    pub(crate) fn hang_own_monitors(&self, host: &str) {
+        for monitor in self.own_monitors(host) {
+            kill(monitor, Signal::SIGSTOP).unwrap();
+        }
+    }
+
+    /// Sends a signal to this host's monitors and to the keepers, which are their children.
+    pub(crate) fn signal_monitors_and_keepers(&self, host: &str, signal: Signal) {
+        for monitor in self.monitors(host).iter().filter_map(|one| listener(one)) {
+            let is_keeper =
+                |one: &Pid| standing(*one).is_some_and(|(_, of)| of == monitor.as_raw());
+            for process in below(monitor)
+                .into_iter()
+                .filter(is_keeper)
+                .chain([monitor])
+            {
+                kill(process, signal).unwrap();
+            }
+        }
+    }
+
+    /// The sockets of the monitors of this host.
+    fn monitors(&self, host: &str) -> Vec<PathBuf> {
+        let entries = std::fs::read_dir(self.file(host).join("run"));
+        let paths = entries.into_iter().flatten().flatten();
+        let paths = paths.map(|entry| entry.path());
+        let is_monitor = |path: &PathBuf| {
+            let name = path.file_name().and_then(|name| name.to_str());
+            name.is_some_and(|name| name.starts_with("monitor") && name.ends_with(".sock"))
+        };
+        paths.filter(is_monitor).collect()
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.report_overlaps();
+        }
+        for host in HOSTS {
+            let monitors = self.monitors(host);
+            self.kill_host(host);
+            for monitor in monitors {
+                let name = monitor.to_string_lossy().replace('/', "-");
+                let Some(root) = Cgroup::root() else { continue };
+                let ours = Cgroup::at(root.directory().join("qctl").join(name.trim_matches('-')));
+                if ours.directory().exists() {
+                    until("the control groups to be empty", || {
+                        // What was started between the look at the processes and their end is still there.
+                        let _ended = std::fs::write(ours.directory().join("cgroup.kill"), "1");
+                        ours.remove().ok()
+                    });
+                }
+            }
+        }
+    }
+}
+
+/// The process that listens at this socket.
+fn listener(socket: &Path) -> Option<Pid> {
+    let stream = UnixStream::connect(socket).ok()?;
+    let peer = getsockopt(&stream, PeerCredentials).ok()?;
+    Some(Pid::from_raw(peer.pid()))
+}
+
+/// The state and the parent of a process.
+fn standing(process: Pid) -> Option<(char, i32)> {
+    let text = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    let mut words = text.rsplit_once(')')?.1.split_whitespace();
+    Some((words.next()?.chars().next()?, words.next()?.parse().ok()?))
+}
+
+/// A killed process is a zombie as soon as its first thread has ended, but it holds its locks and ports until the last one has.
+fn is_gone(process: Pid) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task"));
+    let has_ended = standing(process).is_none_or(|(state, _)| matches!(state, 'Z' | 'X'));
+    has_ended && threads.map_or(0, Iterator::count) <= 1
+}
+
+/// All descendants of a process.
+fn below(process: Pid) -> Vec<Pid> {
+    let entries = std::fs::read_dir("/proc").unwrap().map_while(Result::ok);
+    let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let all: Vec<(Pid, i32)> = numbers
+        .filter_map(|number| {
+            let one = Pid::from_raw(number);
+            Some((one, standing(one)?.1))
+        })
+        .collect();
+    let mut found = vec![process];
+    let mut next = 0;
+    while let Some(parent) = found.get(next).copied() {
+        let children = all.iter().filter(|(_, of)| *of == parent.as_raw());
+        found.extend(children.map(|(child, _)| *child));
+        next += 1;
+    }
+    found.split_off(1)
+}
